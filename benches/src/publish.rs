@@ -99,7 +99,7 @@ impl Publisher for InProcess {
             let (reply, outcome) = PublishReply::one();
             let request =
                 Publish::new(STREAM.into(), 0, Message { value: VALUE, ..Message::default() }, AckPolicy::All);
-            self.0.publish(Authorized::internal(request), reply).await;
+            self.0.publishing().publish(Authorized::internal(request), reply).await;
             outcome.await??;
             Ok(())
         })
@@ -178,7 +178,7 @@ pub(crate) async fn start_broker(directory: &Path) -> Result<Broker, Failure> {
         replication_factor: ReplicationFactor::Count(1),
         overrides: SettingOverrides::default(),
     };
-    broker.create_stream(Authorized::internal(stream)).await?;
+    broker.streams().create_stream(Authorized::internal(stream)).await?;
     Ok(broker)
 }
 

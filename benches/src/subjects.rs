@@ -94,7 +94,7 @@ async fn by_name(broker: Broker, time: Duration) -> Result<f64, Failure> {
 /// Waits until all earlier messages are synced. Messages are stored in order, so it is enough to wait for one more.
 async fn stored(broker: &Broker) -> Result<(), Failure> {
     let (reply, outcome) = PublishReply::one();
-    broker.publish(Authorized::internal(request(STREAM.into(), AckPolicy::All)), reply).await;
+    broker.publishing().publish(Authorized::internal(request(STREAM.into(), AckPolicy::All)), reply).await;
     outcome.await??;
     Ok(())
 }

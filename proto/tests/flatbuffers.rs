@@ -281,7 +281,15 @@ fn each_kind_of_damage_is_named() {
 
 #[test]
 fn fields_of_a_newer_schema_are_passed_over() {
-    let newer = [Field::int(2), Field::bytes("why"), Field::Absent, Field::long(7), Field::bytes("more")];
+    let newer = [
+        Field::int(2),
+        Field::bytes("why"),
+        Field::Absent,
+        Field::Absent,
+        Field::Absent,
+        Field::long(7),
+        Field::bytes("more"),
+    ];
     assert_eq!(
         decode(&encoded(&newer)),
         Ok(api::PublishAsyncError { code: 2, message: "why".to_owned(), ..Default::default() })

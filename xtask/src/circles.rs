@@ -17,7 +17,7 @@ use crate::workspace::{Failure, root};
 const MODULES_MAX: usize = 5;
 
 /// Crates with a larger circle of rooms, and its size.
-const ROOMS_RATCHET: &[(&str, usize)] = &[("broker", 11), ("client", 10), ("metadata-raft", 6), ("partition", 10)];
+const ROOMS_RATCHET: &[(&str, usize)] = &[("client", 9), ("metadata-raft", 6), ("partition", 10)];
 
 /// Modules by their path, such as `read/cursors`; the crate's root is the empty path. Each has the modules that it
 /// uses.

@@ -130,8 +130,34 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-kafka-codec",
+        // Of the commit log, it uses the format of Kafka's batches.
+        may_use: MayUse::Only(&["liftbridge-commitlog"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-keeper",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-auth", "liftbridge-commitlog", "liftbridge-partition"]),
+        never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
+        name: "liftbridge-groups",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-metadata-raft",
+            "liftbridge-partition",
+            "liftbridge-keeper",
+            "liftbridge-kafka-codec",
+        ]),
+        never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
+            "liftbridge-keeper",
+            "liftbridge-groups",
             "liftbridge-types",
             "liftbridge-auth",
             "liftbridge-commitlog",
@@ -168,14 +194,9 @@ const LAYERS: &[Layer] = &[
         never: &["tonic", "axum", "hyper", "raft"],
     },
     Layer {
-        name: "liftbridge-kafka-codec",
-        // Of the commit log, it uses the format of Kafka's batches.
-        may_use: MayUse::Only(&["liftbridge-commitlog"]),
-        never: &["tonic", "prost", "axum", "hyper", "raft"],
-    },
-    Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-groups",
             "liftbridge-pool",
             "liftbridge-gate",
             "liftbridge-types",
@@ -259,6 +280,19 @@ const LAYERS: &[Layer] = &[
         never: &["raft"],
     },
     Layer {
+        name: "liftbridge-client",
+        // Of the commit log, it uses the format of batches.
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-proto",
+            "liftbridge-tls",
+            "liftbridge-commitlog",
+            "liftbridge-auth",
+            "liftbridge-access-wire",
+        ]),
+        never: &["axum", "raft"],
+    },
+    Layer {
         name: "liftbridge-server",
         may_use: MayUse::Only(&[
             "liftbridge-audit",
@@ -281,19 +315,6 @@ const LAYERS: &[Layer] = &[
             "liftbridge-user-stores",
         ]),
         never: &["prost", "raft"],
-    },
-    Layer {
-        name: "liftbridge-client",
-        // Of the commit log, it uses the format of batches.
-        may_use: MayUse::Only(&[
-            "liftbridge-types",
-            "liftbridge-proto",
-            "liftbridge-tls",
-            "liftbridge-commitlog",
-            "liftbridge-auth",
-            "liftbridge-access-wire",
-        ]),
-        never: &["axum", "raft"],
     },
     Layer { name: "liftbridged", may_use: MayUse::Only(&["liftbridge-server"]), never: &["tokio", "clap"] },
     Layer {

@@ -11,7 +11,7 @@ use liftbridge_types::BrokerId;
 use thiserror::Error;
 
 use crate::access_follower::{AccessFollower, AccessStanding};
-use crate::broker::Broker;
+use crate::broker::AccessCalls;
 use crate::errors::{LevelNotReached, NotAgreed};
 use crate::node::Node;
 use crate::peers::calls::{ACCESS_PATIENCE, AskStanding};
@@ -71,20 +71,20 @@ impl Node {
     }
 }
 
-impl Broker {
+impl AccessCalls<'_> {
     /// Gives `follower` the present state, and from now on each new one.
-    pub fn follow_access(&self, follower: Weak<dyn AccessFollower>) {
+    pub fn follow_access(self, follower: Weak<dyn AccessFollower>) {
         *self.node.access.follower.lock() = Some((follower, u64::MAX));
         self.node.tell_of_access();
     }
 
     /// Whether the cluster has registered this run of the server. Until then its rules may be outdated.
-    pub fn is_registered(&self) -> bool {
+    pub fn is_registered(self) -> bool {
         self.node.member.is_registered()
     }
 
     /// Whether this run of the server has founded its cluster.
-    pub fn has_founded(&self) -> bool {
+    pub fn has_founded(self) -> bool {
         self.node.has_founded
     }
 
@@ -92,14 +92,16 @@ impl Broker {
     ///
     /// # Errors
     /// See [`ChangeAccessError`].
-    pub async fn change_access(&self, change: Authorized<AccessChange>) -> Result<u64, ChangeAccessError> {
-        self.check_level(ACCESS_LEVEL).map_err(|LevelNotReached { old_servers, .. }| match old_servers.is_empty() {
-            true => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
-            false => ChangeAccessError::OldServers(old_servers),
+    pub async fn change_access(self, change: Authorized<AccessChange>) -> Result<u64, ChangeAccessError> {
+        self.broker.check_level(ACCESS_LEVEL).map_err(|LevelNotReached { old_servers, .. }| {
+            match old_servers.is_empty() {
+                true => ChangeAccessError::Metadata(MetadataUnavailable::NoLeader { why: None }),
+                false => ChangeAccessError::OldServers(old_servers),
+            }
         })?;
         let command = Command::ChangeAccess(Box::new(change.into_request()));
-        self.check_level(command.feature_level()).map_err(ChangeAccessError::NewAction)?;
-        let reached = self.reach_at(command).await;
+        self.broker.check_level(command.feature_level()).map_err(ChangeAccessError::NewAction)?;
+        let reached = self.broker.reach_at(command).await;
         reached.map(|index| index.get()).map_err(|error| match error {
             NotAgreed::Rejected(Rejection::Access(rejection)) => ChangeAccessError::Rejected(rejection),
             other => other.translate(ChangeAccessError::Metadata, |_| None),
@@ -108,26 +110,21 @@ impl Broker {
 
     /// The servers that do not confirm within [`ACCESS_PATIENCE`] that they use this version. Fenced servers are asked,
     /// too: they may still serve clients.
-    pub async fn servers_behind(&self, version: u64) -> Vec<BrokerId> {
+    pub async fn servers_behind(self, version: u64) -> Vec<BrokerId> {
         let standings = self.ask_servers(version, ACCESS_PATIENCE).await.into_iter();
         standings.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
     }
 
     /// What each server decides by. `None` for a server that does not answer.
-    pub async fn access_standings(&self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStanding>)> {
+    pub async fn access_standings(self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStanding>)> {
         self.ask_servers(0, STANDING_PATIENCE).await
     }
 
-    async fn ask_servers(&self, version_min: u64, patience: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
-        let (node, end) = (&self.node, self.end_of(patience));
+    async fn ask_servers(self, version_min: u64, patience: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
+        let (node, end) = (&self.node, self.broker.end_of(patience));
         let ids: Vec<BrokerId> = node.member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
         let ask = async |id: BrokerId| {
-            let answer = async {
-                match id == node.member.id {
-                    true => Some(node.access_standing(version_min).await),
-                    false => node.member.peers.ask(&id, AskStanding { version_min }).await.ok(),
-                }
-            };
+            let answer = async { node.member.ask(&id, AskStanding { version_min }).await.ok() };
             let answer = tokio::time::timeout_at(end, answer).await.ok().flatten();
             (id, answer)
         };

@@ -1,12 +1,16 @@
-//! The handle through which gRPC, HTTP and NATS call the broker. Each operation has a file of its own.
+//! The handle through which gRPC, HTTP and NATS call the broker. It hands each call to a room.
+
+mod feature_level;
+mod propose;
 
 use std::sync::Arc;
 
-use liftbridge_types::BrokerId;
+use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
+use liftbridge_types::{BrokerId, PartitionId};
 
 use crate::cluster::Patience;
 use crate::node::Node;
-use crate::shared_tables::SharedTables;
+use liftbridge_keeper::SharedTables;
 
 /// A running broker. Cheap to clone; every clone is the same broker.
 #[derive(Clone, Debug)]
@@ -16,32 +20,46 @@ pub struct Broker {
     pub(crate) patience: Patience,
 }
 
-/// What operators ask of a broker: about members, leaders, replicas and keys. See [`Broker::admin`].
-#[derive(Clone, Copy, Debug)]
-pub struct AdminCalls<'a> {
-    pub(crate) broker: &'a Broker,
-    pub(crate) node: &'a Arc<Node>,
+/// Declares the handle of each room, and the method of the broker that gives it. A room's files add its calls.
+macro_rules! rooms {
+    ($($(#[$doc:meta])* $room:ident: $calls:ident;)*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug)]
+        pub struct $calls<'a> {
+            pub(crate) broker: &'a Broker,
+            pub(crate) node: &'a Arc<Node>,
+        }
+
+        impl Broker {
+            $(#[$doc])*
+            pub fn $room(&self) -> $calls<'_> {
+                $calls { broker: self, node: &self.node }
+            }
+        }
+    )*};
 }
 
-/// Stores and fetches cursors, and the positions of consumer groups. See [`Broker::cursors`].
-#[derive(Clone, Copy, Debug)]
-pub struct CursorCalls<'a> {
-    pub(crate) broker: &'a Broker,
-    pub(crate) node: &'a Arc<Node>,
-}
-
-/// What members of consumer groups ask of a broker. See [`Broker::groups`].
-#[derive(Clone, Copy, Debug)]
-pub struct GroupCalls<'a> {
-    pub(crate) broker: &'a Broker,
-    pub(crate) node: &'a Arc<Node>,
-}
-
-/// What only the Kafka listener asks of a broker. See [`Broker::kafka`].
-#[derive(Clone, Copy, Debug)]
-pub struct KafkaCalls<'a> {
-    pub(crate) broker: &'a Broker,
-    pub(crate) node: &'a Arc<Node>,
+rooms! {
+    /// What publishers ask of a broker.
+    publishing: PublishCalls;
+    /// What readers ask of a broker.
+    reading: ReadCalls;
+    /// Creates, changes and deletes streams.
+    streams: StreamCalls;
+    /// Changes rules, users and quotas, and tells which of them the servers use.
+    access: AccessCalls;
+    /// Writes to the servers' own streams.
+    own_streams: OwnStreamCalls;
+    /// Gives this server's leaderships to others.
+    leaderships: LeadershipCalls;
+    /// Stores and fetches cursors, and the positions of consumer groups.
+    cursors: CursorCalls;
+    /// What members of consumer groups ask of a broker.
+    groups: GroupCalls;
+    /// What only the Kafka listener asks of a broker.
+    kafka: KafkaCalls;
+    /// What operators ask of a broker: about streams, members, leaders, replicas and keys.
+    admin: AdminCalls;
 }
 
 impl Broker {
@@ -50,24 +68,26 @@ impl Broker {
         Self { node, patience: Patience::Unsaid }
     }
 
-    /// The calls of the room `admin`.
-    pub fn admin(&self) -> AdminCalls<'_> {
-        AdminCalls { broker: self, node: &self.node }
+    /// The stream with this name, as the cluster has agreed on it.
+    pub(crate) fn agreed(&self, name: &str) -> Option<Arc<Stream>> {
+        self.node.member.metadata.state().streams().get(name).cloned()
     }
 
-    /// The calls of the room `read/cursors`.
-    pub fn cursors(&self) -> CursorCalls<'_> {
-        CursorCalls { broker: self, node: &self.node }
+    /// One partition, and its name in the metadata.
+    pub(crate) fn agreed_partition(&self, stream: &str, partition: i32) -> Option<(PartitionName, AgreedPartition)> {
+        let (stream, partition) = (self.agreed(stream)?, PartitionId::from_wire(partition)?);
+        let agreed = stream.partition(partition)?.clone();
+        Some((PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition }, agreed))
     }
 
-    /// The calls of the room `read/groups`.
-    pub fn groups(&self) -> GroupCalls<'_> {
-        GroupCalls { broker: self, node: &self.node }
+    /// Whether a stream belongs to the servers, or will when they create it.
+    pub fn is_servers_stream(&self, name: &str) -> bool {
+        self.node.member.owns(name)
     }
 
-    /// The calls of the room `kafka`.
-    pub fn kafka(&self) -> KafkaCalls<'_> {
-        KafkaCalls { broker: self, node: &self.node }
+    /// The most bytes of one message.
+    pub fn message_bytes_max(&self) -> usize {
+        self.node.replicas.host.message_bytes_max()
     }
 
     /// The tables and pools that all users share, for health, the metrics and the log.

@@ -1,9 +1,6 @@
-//! This server as a cluster member: the session with the controller, agreement on metadata, links to other servers.
+//! This server as a cluster member: agreement on metadata, its standing, links to other servers.
 
 mod agreement;
-mod feature_level;
-mod heartbeats;
-mod inbox;
 mod lifecycle;
 mod majority;
 mod member;
@@ -11,17 +8,14 @@ mod moved_servers;
 mod patience;
 mod peer_frames;
 mod progress;
-mod propose;
 mod readiness;
 mod removal;
-mod replicate;
 
-pub(crate) use heartbeats::send_heartbeats;
-pub(crate) use inbox::{Inbox, answered};
+pub(crate) use agreement::{PATIENCE, answered};
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use member::ClusterMember;
-pub(crate) use patience::Patience;
+pub(crate) use patience::{CATCHING_UP_PATIENCE, Patience};
 pub use peer_frames::{FrameInbox, PeerFrames};
 pub(crate) use progress::{Progress, ProgressReporter};
 pub(crate) use readiness::Readiness;
-pub(crate) use removal::{Question, ask_whether_removed, request_of};
+pub(crate) use removal::{Question, ask, ask_whether_removed, request_of};

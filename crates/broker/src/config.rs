@@ -84,6 +84,8 @@ pub struct BrokerConfig {
     pub producers: ProducerLimits,
     /// How cursors are stored.
     pub cursors: CursorsConfig,
+    /// The limits and times of Kafka's groups.
+    pub kafka_groups: liftbridge_groups::kafka::GroupRules,
     /// How cluster events are published as activity; `None` = they are not.
     pub activity: Option<ActivityConfig>,
     /// Which streams have metrics of their own (`metrics.streams`).
@@ -125,6 +127,7 @@ impl BrokerConfig {
             group_timeouts: GroupTimeouts::default(),
             producers: ProducerLimits::default(),
             cursors: CursorsConfig::default(),
+            kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
             activity: None,
             stream_metrics: StreamMetrics::default(),
             cluster: ClusterConfig::default(),

@@ -3,44 +3,56 @@
 //!
 //! It carries out what the replication core decides. It contains no gRPC, HTTP, NATS or protobuf.
 //!
+//! A room uses only the rooms above it in this table.
+//!
 //! | room | job |
 //! |---|---|
-//! | `start` | from a data directory to a running server, and back to a stopped one |
-//! | `cluster` | the session with the controller, agreement on metadata, links to the other servers |
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
-//! | `follow` | carries out what was committed to the metadata log |
-//! | `streams` | which streams exist, and where their partitions are |
+//! | `peers`, `audience` | the ports to the other servers, and to subscribers that are not streams |
+//! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
+//! | `streams` | which streams exist, where their partitions are, and what waits for them |
+//! | `keepers`, `group_state` | the machines of the internal streams; the members of groups |
+//! | `node`, `broker` | the parts of one running broker, and the handle on them |
+//! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `publish` | from a publish request to the partitions that store it |
-//! | `read` | subscriptions, consumer groups, cursors |
-//! | `kafka` | what only the Kafka listener asks for: addresses, reads by offset, the log of its groups |
+//! | `own_streams` | what the servers write to their own streams |
+//! | `read` | subscriptions, single reads, consumer groups, cursors |
+//! | `kafka` | what only the Kafka listener asks for: addresses, and the way to its groups |
+//! | `follow` | carries out what was committed to the metadata log, and keeps the session with the controller |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
 //! | `archive` | uploads to an object store, backups, restores and imports |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
-//! | `simulation` | the same partitions without threads, for tests that control time |
+//! | `inbox` | answers the other servers |
+//! | `start` | from a data directory to a running server, and back to a stopped one |
+//! | `simulation` | what the simulator looks at and breaks |
 
 mod access;
 mod access_follower;
 mod admin;
 mod archive;
 mod archive_access;
+mod audience;
 mod broker;
+mod changes;
 mod cluster;
 mod cluster_config;
 mod config;
 mod directories;
 mod errors;
 mod follow;
+mod group_state;
 mod histories;
+mod inbox;
 mod kafka;
-mod kafka_groups;
+mod keepers;
 mod node;
+mod own_streams;
 mod peers;
 mod publish;
 mod read;
 mod reports;
 mod requests;
 mod rules;
-mod shared_tables;
 mod simulation;
 mod start;
 mod streams;
@@ -61,7 +73,11 @@ pub use archive::{
     RestoredStream,
 };
 pub use archive_access::ArchiveConfig;
-pub use broker::{AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls};
+pub use audience::{AckInbox, Announced, Audience, InboxAcks};
+pub use broker::{
+    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, OwnStreamCalls,
+    PublishCalls, ReadCalls, StreamCalls,
+};
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
@@ -70,12 +86,22 @@ pub use errors::{
     ElectLeaderError, ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError,
     PreferLeaderError, RemoveMemberError, StartError, TrimError,
 };
-pub use follow::{RequestedChange, TransferPace};
-pub use kafka::{AdvertiseError, GroupLog, GroupLogError, KafkaNode, LedPartition, NotLed};
-pub use kafka_groups::{
-    KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaGroupsFuture, KafkaMember,
-    KafkaMove, KafkaOffsetChange, KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
+pub use follow::TransferPace;
+pub use kafka::{AdvertiseError, KafkaNode};
+pub use liftbridge_groups::cursors::{
+    ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InvalidCursorName, PartitionExtent,
+    PositionCorrection, SetCursor,
 };
+pub use liftbridge_groups::kafka::{
+    KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,
+    MoveKafkaGroup, partition_of_kafka_group,
+};
+pub use liftbridge_groups::members::{
+    FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, JoinGroup, LeaveGroup,
+    ReportCoordinator, UnreadPartitions,
+};
+pub use liftbridge_groups::view::MemberView;
+pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier, Delivery, Duplicate,
     ErrorClass, ErrorKind, EventTimes, GoOn, KafkaRefusal, LeaseChange, MetadataUnavailable, NoMajority,
@@ -84,19 +110,14 @@ pub use liftbridge_partition::{
     ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
     SyncRules, Writer, record_bytes, record_copy, record_memory_bytes, topic_config,
 };
-pub use peers::calls::{self, PartitionExtent, PositionCorrection, ProposeAnswer, StoredPosition, UnreadPartitions};
+pub use own_streams::AuditStreamError;
+pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};
 pub use publish::{
-    AckInbox, Announced, Audience, BatchPublisher, DescribedProducers, InboxAcks, Listener, ListenerPublisher,
-    Listeners, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
+    BatchPublisher, DescribedProducers, Listener, ListenerPublisher, Listeners, PublishedBatch, Publisher,
+    SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
-pub use read::{
-    Circumstances, ConnectionId, Coordinator, CursorError, CursorKeeper, CursorName, Fetch, FetchAssignments,
-    FetchAssignmentsError, FetchCursor, FetchError, FetchGoal, Fetched, FoundCursor, GroupAssignment, GroupDescription,
-    GroupMemberDescription, GroupPlace, GroupReaders, InvalidCursorName, JoinGroup, JoinGroupError, LeaveGroup,
-    LeaveGroupError, LedLog, ReaderPlace, ReportCoordinator, ReportCoordinatorError, SetCursor, StreamOutline,
-    Subscription,
-};
+pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
 pub use reports::{
     CommittedRanges, GroupLag, GroupStream, KafkaGroupSize, RATE_INTERVAL, RELEASE, ServerReport, StreamUse,
     TrafficRates,
@@ -106,14 +127,9 @@ pub use requests::{
     MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
     SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
-pub use rules::{
-    AfterAttempt, AllStreams, Attempts, CommittedChanges, Proposer, Registration, RegistrationStep, Session,
-    SessionChange, Work, proposer,
-};
-pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
-pub use simulation::{PartitionSight, Probe, ReplicaProbe, SteppedPartitions, is_removal, partition_directory};
+pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
+pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
-pub use streams::AuditStreamError;
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
 pub use liftbridge_commitlog::{EncodedBatch, EncodedBatchError, Record};
 // The messages between servers, for crates that do not depend on raft or replication.

@@ -5,22 +5,23 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use liftbridge_groups::cursors::PartitionExtent;
+use liftbridge_groups::members::{MEMBERS, Memberships};
+use liftbridge_keeper::SharedTables;
 use liftbridge_partition::RunState;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::access_follower::AccessNews;
+use crate::audience::Audience;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
+use crate::group_state::{Coordinator, GroupReaders};
 use crate::histories::Histories;
-use crate::kafka_groups::KafkaGroups;
-use crate::peers::calls::PartitionExtent;
-use crate::publish::{Audience, LateRelay};
-use crate::read::{CURSOR_MEMORY, Coordinator, Cursors, GroupReaders, MEMBERS, Memberships};
+use crate::keepers::Keepers;
 use crate::reports::CommittedRanges;
-use crate::shared_tables::SharedTables;
-use crate::streams::{LocalReplicas, Purpose};
+use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
 /// The state of one running broker, shared by every handle on it.
 pub(crate) struct Node {
@@ -34,8 +35,7 @@ pub(crate) struct Node {
     pub(crate) runtime: Handle,
     /// Subscribers outside this cluster's streams, such as those of a NATS network; unset if there are none.
     pub(crate) audience: OnceLock<Arc<dyn Audience>>,
-    /// The cursors stored on this broker.
-    pub(crate) cursors: Cursors,
+    pub(crate) keepers: Keepers,
     pub(crate) group_timeouts: GroupTimeouts,
     /// The state of the consumer groups that this broker coordinates.
     pub(crate) coordinator: Coordinator,
@@ -43,12 +43,10 @@ pub(crate) struct Node {
     pub(crate) memberships: Mutex<Memberships>,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
-    /// The coordinator of Kafka's groups; unset while the server starts.
-    pub(crate) kafka_groups: OnceLock<Arc<dyn KafkaGroups>>,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
-    pub(crate) shared_tables: SharedTables,
+    pub(crate) shared_tables: Arc<SharedTables>,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
 }
@@ -60,12 +58,10 @@ impl Node {
         node.upgrade().filter(|node| node.member.lifecycle.is_running())
     }
 
-    /// Shows the memory for cursors and for members of groups to operators.
+    /// Shows the memory for members of groups to operators.
     pub(crate) fn watch_tables_of_readers(self: &Arc<Self>) {
-        let (for_cursors, for_members) = (Arc::downgrade(self), Arc::downgrade(self));
-        let of_cursors = |node: Arc<Self>| node.cursors.table_uses();
+        let for_members = Arc::downgrade(self);
         let of_members = |node: Arc<Self>| vec![node.memberships.lock().table_use(node.replicas.clock.elapsed())];
-        self.shared_tables.watch(&CURSOR_MEMORY, move || for_cursors.upgrade().map(of_cursors).unwrap_or_default());
         self.shared_tables.watch(&MEMBERS, move || for_members.upgrade().map(of_members).unwrap_or_default());
     }
 

@@ -139,7 +139,7 @@ impl dyn Peers {
 }
 
 /// Receives the calls and messages of other servers. Their identity is already verified.
-pub trait PeerInbox: Send + Sync + 'static {
+pub trait PeerInbox: std::fmt::Debug + Send + Sync + 'static {
     /// A message about a partition. Must not block.
     fn on_partition_message(&self, from: &BrokerId, message: PartitionMessage);
 

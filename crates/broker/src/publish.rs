@@ -4,16 +4,12 @@
 //! messages travel in a `burst`; `bursts` has one for each partition of a subject. All of them pass the `entrance` of
 //! their partition, or go to its leader by `forwarding`. The partition stores them in its `write/perform.rs`.
 
-mod ack_inbox;
-mod audience;
 mod batch_publisher;
 mod burst;
 mod bursts;
 mod entrance;
 mod forwarding;
-mod forwarding_queue;
 mod late_relay;
-mod listener_news;
 mod listeners;
 mod producer_ids;
 mod producers;
@@ -25,19 +21,11 @@ mod stamp_check;
 mod subject_publisher;
 mod subject_reply;
 
-pub use ack_inbox::{AckInbox, InboxAcks};
-pub use audience::{Announced, Audience};
 pub use batch_publisher::{BatchPublisher, PublishedBatch};
 pub(crate) use burst::Burst;
-pub(crate) use forwarding_queue::Forwarding;
-pub(crate) use late_relay::LateRelay;
-pub(crate) use listener_news::ListenerNews;
 pub use listeners::{Listener, ListenerPublisher, Listeners};
 pub use producers::DescribedProducers;
 pub(crate) use producers::PRODUCER_NAMES;
-pub(crate) use producers::agreed_producers;
-pub(crate) use publish_one::CATCHING_UP_PATIENCE;
-pub(crate) use publish_one::Target;
 pub use publisher::{Publisher, Waiting};
 pub use subject_publisher::SubjectPublisher;
 pub use subject_reply::{SubjectOutcome, SubjectRefusal, SubjectReply};

@@ -1,13 +1,16 @@
 //! The requests to the broker and its answers, independent of any wire format.
 
+mod fetching;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
+pub use liftbridge_groups::members::GroupReader;
 use liftbridge_partition::{EventTimes, Publish, StartPosition, StopPosition};
 use liftbridge_types::{
-    AckPolicy, BrokerId, ConsumerId, GroupEpoch, GroupId, Message, Offset, PartitionId, SettingOverrides, StreamName,
-    StreamSetting, Subject, Timestamp,
+    AckPolicy, BrokerId, Message, Offset, PartitionId, SettingOverrides, StreamName, StreamSetting, Subject, Timestamp,
 };
 
 /// The number of replicas a stream gets.
@@ -66,7 +69,7 @@ pub struct AlterStream {
     pub unset: Vec<StreamSetting>,
 }
 
-/// Give a stream more partitions. See [`Broker::request_partitions`](crate::Broker::request_partitions).
+/// Give a stream more partitions. See `StreamCalls::request_partitions`.
 #[derive(Clone, Debug)]
 pub struct AddPartitions {
     /// The stream's name.
@@ -263,17 +266,6 @@ pub struct Subscribe {
     pub read_isr_replica: bool,
     /// The member of a consumer group that reads, if the subscription is for a group.
     pub group: Option<GroupReader>,
-}
-
-/// A member of a consumer group that reads a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupReader {
-    /// The group.
-    pub group: GroupId,
-    /// The consumer.
-    pub consumer: ConsumerId,
-    /// The group's epoch that the consumer knows.
-    pub epoch: GroupEpoch,
 }
 
 /// A broker of the cluster, for clients.

@@ -39,12 +39,12 @@ impl Inspector {
     /// The metrics page. `None` if rendering has failed.
     pub async fn metrics(self: &Arc<Self>, broker: Option<Broker>) -> Option<String> {
         if let Some(broker) = &broker {
-            broker.measure_group_lags().await;
+            broker.admin().measure_group_lags().await;
         }
         self.in_turn(&self.rendering, move |inspector| {
             let mut page = inspector.page.render_with(|| {
                 inspector.process.show_metrics();
-                broker.iter().for_each(Broker::show_metrics);
+                broker.iter().for_each(|broker| broker.admin().show_metrics());
             });
             page.extend(inspector.process.processor_time().map(processor_metric));
             page

@@ -88,7 +88,11 @@ impl Caller {
         let mut record = self.begin_record(call, Resource::CLUSTER);
         (record.before, record.after) = (before, afters.pop().unwrap_or_default());
         let committed = match self.check_change(broker, &change) {
-            Ok(()) => broker.change_access(Authorized::by_gate(change, self.owner())).await.map_err(AccessError::from),
+            Ok(()) => broker
+                .access()
+                .change_access(Authorized::by_gate(change, self.owner()))
+                .await
+                .map_err(AccessError::from),
             Err(error) => Err(error),
         };
         for after in afters.into_iter().filter(|_| committed.is_ok()) {
@@ -98,7 +102,7 @@ impl Caller {
         }
         record.finish(committed.as_ref().err().map(ToString::to_string)).await;
         let version = committed?;
-        Ok(Changed { version, behind: broker.servers_behind(version).await })
+        Ok(Changed { version, behind: broker.access().servers_behind(version).await })
     }
 
     fn check_change(&self, broker: &Broker, change: &AccessChange) -> Result<(), AccessError> {
@@ -106,7 +110,9 @@ impl Caller {
         let manages = |rule: &Rule| rule.reaches(Resource::CLUSTER) && rule.actions.includes(Action::ManageAccess);
         match change {
             // Until its registration, this server may lack changes that have taken the caller's right.
-            _ if !broker.is_registered() => Err(Refusal::Unavailable(broker.ready().err().unwrap_or_default()).into()),
+            _ if !broker.access().is_registered() => {
+                Err(Refusal::Unavailable(broker.ready().err().unwrap_or_default()).into())
+            }
             AccessChange::PutUser { name, .. } | AccessChange::RemoveUser(name)
                 if (standing.view.mode == AccessMode::Enforce || standing.view.state.users.contains_key(name))
                     && !standing.is_superuser

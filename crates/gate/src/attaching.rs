@@ -42,7 +42,7 @@ fn attach(subject: &str) -> Need<'_> {
 
 impl Shared {
     pub(crate) fn listening_streams(&self) -> Vec<Arc<AgreedStream>> {
-        self.broker().map(|broker| broker.listening_streams(&Authorized::internal(()))).unwrap_or_default()
+        self.broker().map(|broker| broker.streams().listening_streams(&Authorized::internal(()))).unwrap_or_default()
     }
 
     /// The first right that the client lacks for these partitions, besides that on the stream's own subject.

@@ -14,7 +14,7 @@ pub(crate) async fn copy_to_stream(audit: AuditLog, broker: Broker) {
     let mut backlog = audit.backlog();
     while let Some(lines) = backlog.next().await {
         let (mut pause, mut reported) = (PAUSE_MIN, String::new());
-        while let Err(error) = broker.publish_audit(&lines).await {
+        while let Err(error) = broker.own_streams().publish_audit(&lines).await {
             // A cause can last for days, and is logged once.
             let error = error.to_string();
             if error != reported {

@@ -68,7 +68,8 @@ impl Caller {
     /// The own settings of a stream that is about to be altered.
     fn settings_before(&self, need: Need<'_>) -> String {
         let broker = self.gate().broker().ok().filter(|_| need.action == Action::AlterStream);
-        let settings = broker.and_then(|broker| broker.stream_settings(&Authorized::internal(()), need.resource.name));
+        let settings =
+            broker.and_then(|broker| broker.admin().stream_settings(&Authorized::internal(()), need.resource.name));
         let own = settings.into_iter().flatten().filter(|it| it.is_own);
         own.map(|it| format!("{}={}", it.setting.name(), it.value)).collect::<Vec<_>>().join(" ")
     }

@@ -83,7 +83,7 @@ impl Gate {
         if self.0.attached.set((broker.clone(), audit.clone())).is_ok() {
             crate::audit_floods::show_floods(broker, audit);
             let follower: Weak<Shared> = Arc::downgrade(&self.0);
-            broker.follow_access(follower);
+            broker.access().follow_access(follower);
         }
     }
 

@@ -147,7 +147,7 @@ async fn a_warm_decision_allocates_nothing_with_rules_quotas_and_the_audit_log()
             Quota::from_iter([(Limit::Produce, 1 << 30), (Limit::Requests, 1 << 30)]),
         ),
     ] {
-        broker.change_access(Authorized::internal(change)).await.unwrap();
+        broker.access().change_access(Authorized::internal(change)).await.unwrap();
     }
     let caller = log_in(&gate, 1, "right").await.unwrap();
     let mut pass = caller.pass();
@@ -170,7 +170,7 @@ async fn client_ids_share_the_quota_of_their_user_and_amounts_that_come_together
     let of_id = |id: &str| Holder::UserClient("ada".into(), id.into());
     for (holder, rate) in [(Holder::User("ada".into()), 100), (of_id("slow"), 50), (of_id("fast"), 1 << 30)] {
         let quota = Quota::from_iter([(Limit::Produce, rate), (Limit::Subscriptions, rate / 50)]);
-        broker.change_access(Authorized::internal(AccessChange::PutQuota(holder, quota))).await.unwrap();
+        broker.access().change_access(Authorized::internal(AccessChange::PutQuota(holder, quota))).await.unwrap();
     }
     tokio::time::pause();
     let visitor = gate.visit(Arrival { door: Door::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) });

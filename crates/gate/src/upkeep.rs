@@ -19,14 +19,14 @@ impl Gate {
     pub async fn found(&self, user: Option<(&str, &Password)>) -> Result<(), ChangeAccessError> {
         let config = &self.0.config;
         let is_wanted = config.is_required || user.is_some();
-        let Some(broker) = self.0.broker().ok().filter(|broker| is_wanted && broker.has_founded()) else {
+        let Some(broker) = self.0.broker().ok().filter(|broker| is_wanted && broker.access().has_founded()) else {
             return Ok(());
         };
         let mode = if config.is_required { AccessMode::Enforce } else { AccessMode::Open };
         let after = format!("mode={} user={}", mode.name(), user.map(|(name, _)| name).unwrap_or_default());
         let user = user
             .map(|(name, password)| (name.into(), Verifiers::new(password, &rand::random(), config.scram_iterations)));
-        broker.change_access(Authorized::internal(AccessChange::Found { mode, user })).await?;
+        broker.access().change_access(Authorized::internal(AccessChange::Found { mode, user })).await?;
         self.0.record(&Event { after: Some(&after), ..Event::new(Class::Change, "FoundCluster") });
         Ok(())
     }

@@ -110,13 +110,13 @@ impl Caller {
 
     /// Refuses to go on with a stream that was deleted. A new one of its name may have other partitions.
     pub(super) fn check_exists(&self, stream: &StreamOutline) -> Result<(), Refusal> {
-        if self.broker.has_stream(stream) { Ok(()) } else { Err(Refusal::deleted()) }
+        if self.broker.reading().has_stream(stream) { Ok(()) } else { Err(Refusal::deleted()) }
     }
 
     /// The outline of a stream on which the client wants to do `action`.
     pub(super) async fn outline(&self, action: Action, name: &str) -> Result<StreamOutline, Refusal> {
         let question = self.gate.ask(Need::on(action, name))?;
-        self.broker.outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))
+        self.broker.reading().outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))
     }
 }
 

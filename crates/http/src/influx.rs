@@ -131,7 +131,7 @@ async fn create_stream(api: &Api, head: &Parts, name: &str) -> Result<(), Refusa
         overrides: SettingOverrides::default(),
     };
     let caller = api.caller(&Asker::of(head)).await?;
-    match caller.gate.change(request, |it| caller.broker.create_stream(it)).await? {
+    match caller.gate.change(request, |it| caller.broker.streams().create_stream(it)).await? {
         Ok(()) | Err(CreateStreamError::Exists) => Ok(()),
         Err(error @ CreateStreamError::Reserved) => Err(invalid(error.to_string())),
         Err(error) => Err(Refusal::unavailable(error.to_string())),

@@ -1,13 +1,10 @@
 //! What all connections share.
 
-use std::sync::Arc;
-
 use liftbridge_broker::Broker;
 use liftbridge_gate::Gate;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::KafkaConfig;
-use crate::groups::Coordinator;
 use crate::metrics::Metrics;
 use crate::topics::TopicIds;
 
@@ -16,7 +13,6 @@ pub(crate) struct Context {
     pub(crate) config: KafkaConfig,
     pub(crate) broker: Broker,
     pub(crate) gate: Gate,
-    pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) topic_ids: TopicIds,
     pub(crate) metrics: Metrics,
     /// Cancelled when connections have to take no more requests.

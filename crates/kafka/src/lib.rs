@@ -5,7 +5,7 @@
 //! | `listener`, `connection` | sockets, TLS, frames, the order of responses |
 //! | `session` | one client: its login and its quotas |
 //! | `calls` | one file for each family of requests |
-//! | `groups` | the coordinator of classic groups |
+//! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `topic_configs` | between Kafka's topic configs and the settings of streams |
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
@@ -15,8 +15,8 @@ mod calls;
 mod config;
 mod connection;
 mod context;
+mod coordinator;
 mod failure;
-mod groups;
 mod listener;
 mod metrics;
 mod requests;
@@ -24,6 +24,6 @@ mod session;
 mod topic_configs;
 mod topics;
 
-pub use config::{CurrentTls, GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
-pub use groups::OffsetKeeper;
+pub use config::{CurrentTls, KafkaConfig, ListenerAddresses, TopicDefaults};
+pub use liftbridge_groups::kafka::GroupRules;
 pub use listener::{BindError, KafkaListener};

@@ -68,7 +68,7 @@ impl AttachedServers {
             self.peer_address.clone()
         } else {
             // A server that gets no answer asks again.
-            if !str::from_utf8(payload).is_ok_and(|name| self.broker.knows_stream(name)) {
+            if !str::from_utf8(payload).is_ok_and(|name| self.broker.publishing().knows_stream(name)) {
                 return;
             }
             Bytes::new()

@@ -97,14 +97,14 @@ impl Attachment {
         let client = connect::connect(config, &name, move |event| told.on_event(event)).await?;
         let cluster_id: Arc<str> = broker.cluster_id().into();
         let outbox = Arc::new(Outbox::new(client.clone(), Arc::clone(&cluster_id)));
-        let reached = Reached::new(broker.listeners());
+        let reached = Reached::new(broker.publishing().listeners());
         let outside = Outside::new(&config.namespace, broker, &client, &link, &outbox, &reached);
         let network = Arc::new(outside);
         let mut mailboxes = Mailboxes::default();
         let [members, questions, answers] =
             [Questions::new(&config.namespace).members(), network.own_question(), network.answer_subject()]
                 .map(|subject| mailboxes.open(subject));
-        broker.attach(Arc::new(NatsAudience::new(network.clone())));
+        broker.publishing().attach(Arc::new(NatsAudience::new(network.clone())));
 
         let arrivals = Arrivals::new(broker.clone(), network.clone(), Arc::clone(&cluster_id));
         let dialer = Dialer::Direct(DirectDialer::new(config, name)?);

@@ -50,7 +50,7 @@ pub(crate) async fn broker_with_orders(admission_bytes_max: usize) -> Broker {
         replication_factor: ReplicationFactor::Count(1),
         overrides: SettingOverrides::default(),
     };
-    broker.create_stream(Authorized::internal(request)).await.unwrap();
+    broker.streams().create_stream(Authorized::internal(request)).await.unwrap();
     broker
 }
 
@@ -84,5 +84,5 @@ pub(crate) fn allowing(target: &str, action: &str, subject: &str) -> Rule {
 
 /// Changes the rules, users or quotas. The broker's gate decides by them when this returns.
 pub(crate) async fn change(broker: &Broker, change: AccessChange) {
-    broker.change_access(Authorized::internal(change)).await.unwrap();
+    broker.access().change_access(Authorized::internal(change)).await.unwrap();
 }

@@ -10,11 +10,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_commitlog::ClientTimes;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::context::PartitionContext;
 use crate::host::PartitionHost;
-use crate::read::TimeNotes;
 use crate::state::Core;
 use crate::turn::{Activity, Duty, Event, Lingering, Mailbox, OnDuty, Wake};
 use crate::write::StreamPolicy;
@@ -33,7 +33,15 @@ pub struct Partition {
     /// it too, for a moment.
     pub(crate) core: Mutex<Core>,
     pub(crate) activity: Activity,
-    pub(crate) time_notes: Mutex<TimeNotes>,
+    pub(crate) time_notes: Mutex<Option<TimeNotes>>,
+}
+
+/// The notes for lookups by time, with the log and the leadership that they are about.
+#[derive(Debug)]
+pub(crate) struct TimeNotes {
+    pub(crate) generation: u64,
+    pub(crate) leadership: u64,
+    pub(crate) times: Arc<Mutex<ClientTimes>>,
 }
 
 impl Partition {

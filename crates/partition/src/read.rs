@@ -1,4 +1,4 @@
-//! From the log to a client. `reader` gets batches from every tier, and `visibility` decides what a client sees of them.
+//! From the log to a client. `reader` gets batches from every tier, and `visibility` decides what a client sees.
 
 mod batch_reads;
 mod both_tiers;
@@ -12,7 +12,6 @@ mod tail_budget;
 mod visibility;
 
 pub use batch_reads::ReadBatches;
-pub(crate) use batch_reads::TimeNotes;
 #[cfg(test)]
 pub(crate) use delivery::READ_BYTES_MODEST;
 pub use delivery::{record_bytes, record_copy, record_memory_bytes};

@@ -5,10 +5,11 @@ mod config;
 mod descriptors;
 mod diagnostics;
 mod flags;
+mod in_process;
 mod logging;
 mod master_keys;
 mod process;
-mod signals;
+mod supervisor;
 mod systemd;
 
 use std::ffi::OsString;
@@ -22,6 +23,8 @@ use clap::error::ErrorKind;
 
 use arguments::Arguments;
 use config::{Config, Documentation, Settings};
+pub use in_process::{Addresses, InProcessServer, ServerError};
+use supervisor::Supervisor;
 
 /// Exit code for an invalid command line.
 const USAGE: u8 = 2;
@@ -31,7 +34,7 @@ const CONFIGURATION: u8 = 78;
 /// Does what `liftbridged` does with this command line, whose first word is the program's name. It blocks until a
 /// signal stops the server.
 ///
-/// The server takes over the log, the metrics and the signals of its process. So one process can run only one.
+/// The server takes over the log, the metrics and the signals of its process. [`InProcessServer`] does not.
 pub fn run(command_line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> ExitCode {
     let arguments = match Arguments::try_parse_from(command_line) {
         Ok(arguments) => arguments,
@@ -49,7 +52,7 @@ pub fn run(command_line: impl IntoIterator<Item = impl Into<OsString> + Clone>) 
     if arguments.check_config {
         return check(&config);
     }
-    match process::run(config, listed, arguments) {
+    match process::run(config, listed, arguments, Supervisor::System(None)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&[&error], if error.is_lasting() { CONFIGURATION } else { 1 }),
     }

@@ -42,17 +42,21 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Starts logging.
-    pub(crate) fn start(logging: &Logging) -> Arc<Self> {
+    /// Starts logging. Unless the server `has_process`, its lines go to the subscriber of the program that it runs in.
+    pub(crate) fn start(logging: &Logging, has_process: bool) -> Arc<Self> {
         let ((filter, handle), ring) = (reload::Layer::new(Targets::new()), Arc::new(Ring::default()));
         // The journal of systemd has the time of each line already.
         let lines = Lines { has_time: std::env::var_os("JOURNAL_STREAM").is_none() };
         let to_stderr =
             layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal()).event_format(lines);
         let to_ring = layer().with_writer(Arc::clone(&ring).with_max_level(Level::INFO)).with_ansi(false);
-        tracing_subscriber::registry().with(filter).with(to_stderr).with(to_ring).init();
-        let usual = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| if is_json() { tracing::error!("{panic}") } else { usual(panic) }));
+        if has_process {
+            tracing_subscriber::registry().with(filter).with(to_stderr).with(to_ring).init();
+            let usual = std::panic::take_hook();
+            std::panic::set_hook(Box::new(
+                move |panic| if is_json() { tracing::error!("{panic}") } else { usual(panic) },
+            ));
+        }
         let log = Self { filter: handle, levels: Mutex::default(), changed: Notify::new(), ring };
         log.configure(logging);
         Arc::new(log)
@@ -90,7 +94,7 @@ impl Log {
     fn with_levels<T>(&self, change: impl FnOnce(&mut Levels) -> T) -> T {
         let mut levels = self.levels.lock();
         let outcome = change(&mut levels);
-        // This fails only when the subscriber is gone, and it lives as long as the process.
+        // This fails only if the subscriber is that of another program.
         let _ = self.filter.reload(levels.targets());
         outcome
     }

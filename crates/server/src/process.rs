@@ -17,16 +17,17 @@ mod stop;
 
 use std::fs;
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
-use liftbridge_diagnostics::{Inspector, MetricsPage};
+use liftbridge_diagnostics::{Inspector, MetricsPage, RecorderInstalled};
 use liftbridge_gate::Gate;
 use liftbridge_http::{HttpConfig, HttpListener, HttpTls};
-use liftbridge_kafka::{CurrentTls, KafkaConfig, KafkaListener, OffsetKeeper};
+use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
 use liftbridge_types::{BrokerId, HostPort};
@@ -39,9 +40,10 @@ use crate::arguments::Arguments;
 use crate::config::{Activity, Config, Listed};
 use crate::descriptors::{self, ConnectionShares};
 use crate::diagnostics::Process;
+use crate::in_process::Addresses;
 use crate::logging::Log;
 use crate::master_keys::{self, MasterKeysError};
-use crate::signals::{Asked, Signals};
+use crate::supervisor::{Asked, Supervisor};
 use crate::systemd;
 pub(crate) use check::check_files;
 use edges::Edges;
@@ -64,9 +66,17 @@ const BLOCKING_THREADS_MAX: usize = 32;
 const SERVER_ID_LENGTH: usize = 8;
 
 /// Runs the server until it is asked to stop.
-pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Result<(), StartError> {
-    privacy::hide_new_files(&config);
-    let process = Process::new(Log::start(&config.logging), listed, config.data_directory.clone());
+pub(crate) fn run(
+    config: Config,
+    listed: Listed,
+    arguments: Arguments,
+    supervisor: Supervisor,
+) -> Result<(), StartError> {
+    let has_process = supervisor.gives_process();
+    if has_process {
+        privacy::hide_new_files(&config);
+    }
+    let process = Process::new(Log::start(&config.logging, has_process), listed, config.data_directory.clone());
     for warning in &config.warnings {
         warn!("{warning}");
     }
@@ -81,7 +91,7 @@ pub(crate) fn run(config: Config, listed: Listed, arguments: Arguments) -> Resul
     let shares =
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
-    let outcome = runtime.block_on(start_and_serve(config, (process, arguments), keys, shares));
+    let outcome = runtime.block_on(start_and_serve(Prepared { config, process, arguments, keys, shares }, supervisor));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
     outcome
@@ -106,13 +116,18 @@ fn runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-async fn start_and_serve(
+/// What is read and decided before the runtime runs.
+struct Prepared {
     config: Config,
-    (process, arguments): (Arc<Process>, Arguments),
+    process: Arc<Process>,
+    arguments: Arguments,
     keys: KeyRing,
     shares: ConnectionShares,
-) -> Result<(), StartError> {
-    let mut signals = Signals::listen().map_err(StartError::Signals)?;
+}
+
+async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Result<(), StartError> {
+    let Prepared { config, process, arguments, keys, shares } = prepared;
+    supervisor.listen().map_err(StartError::Signals)?;
     let starting = systemd::begin();
     tokio::spawn(Arc::clone(&process.log).end_changes());
     let guard = Guard::open(&config)?;
@@ -127,7 +142,7 @@ async fn start_and_serve(
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
     let mut edges = Edges { server, http, peers, nats, kafka, tls, guard };
     let broker_config = BrokerConfig { keys, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
-    let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut signals).await? else {
+    let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut supervisor).await? else {
         return Ok(());
     };
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
@@ -142,7 +157,6 @@ async fn start_and_serve(
     }
     let nats_servers =
         NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
-    let _offset_keeper = edges.kafka.is_none().then(|| OffsetKeeper::start(&broker));
     edges.serve(&broker).await;
     if let Some(kafka) = &mut edges.kafka {
         kafka.serve(&broker, edges.guard.gate.clone()).await;
@@ -151,12 +165,12 @@ async fn start_and_serve(
     if let Some(url) = console_url(&config, &edges) {
         info!("the console is at {url}");
     }
-    announce("ready", &config, &edges);
+    announce("ready", &config, &edges, &supervisor);
     systemd::ready();
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), threads, "serving");
     let obeying = async {
-        while signals.next().await == Asked::Reload {
+        while supervisor.next().await == Asked::Reload {
             live.reload(&edges);
         }
     };
@@ -164,7 +178,7 @@ async fn start_and_serve(
         () = obeying => None,
         reason = broker.expelled() => Some(reason),
     };
-    let stopped = stop(&edges, nats_servers, &broker, &mut signals, live.stopping).await;
+    let stopped = stop(&edges, nats_servers, &broker, &mut supervisor, live.stopping).await;
     tokio::join!(edges.guard.stop(), live.stop(stopped.deadline));
     match expelled {
         Some(reason) => Err(StartError::Expelled { reason }),
@@ -181,11 +195,11 @@ async fn start_broker(
     config: &Config,
     lock: &mut DirectoryLock,
     edges: &mut Edges,
-    signals: &mut Signals,
+    supervisor: &mut Supervisor,
 ) -> Result<Option<Broker>, StartError> {
     let begun = tokio::select! {
         begun = Broker::begin(broker_config) => Some(begun?),
-        () = signals.stop() => None,
+        () = supervisor.stop() => None,
     };
     lock.keep_file();
     let Some((broker, start)) = begun else { return Ok(None) };
@@ -194,15 +208,15 @@ async fn start_broker(
     tokio::select! {
         finished = &mut finished => return Ok(finished.map(|()| Some(broker))?),
         () = broker.kept_waiting() => {}
-        () = signals.stop() => return Ok(None),
+        () = supervisor.stop() => return Ok(None),
     }
     edges.serve(&broker).await;
     warn!(reason = broker.ready().err(), "not ready: only questions about the cluster are answered");
-    announce("waiting", config, edges);
+    announce("waiting", config, edges, supervisor);
     systemd::status(&broker.ready().err().unwrap_or_default());
     tokio::select! {
         finished = finished => Ok(finished.map(|()| Some(broker))?),
-        () = signals.stop() => {
+        () = supervisor.stop() => {
             edges.stop(Duration::ZERO).await;
             Ok(None)
         }
@@ -227,7 +241,9 @@ fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
 }
 
 fn metrics_page() -> Result<MetricsPage, StartError> {
-    let page = MetricsPage::install()?;
+    // A process has one recorder, however many servers it runs.
+    static PAGE: OnceLock<Result<MetricsPage, RecorderInstalled>> = OnceLock::new();
+    let page = PAGE.get_or_init(MetricsPage::install).clone()?;
     liftbridge_gate::describe_metrics();
     liftbridge_listener::describe_metrics();
     liftbridge_server_api::describe_metrics();
@@ -292,6 +308,10 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,
         cursors: config.cursors,
+        kafka_groups: config
+            .kafka
+            .as_ref()
+            .map_or_else(GroupRules::without_listener, |kafka| kafka.config.groups.clone()),
         activity: config.activity.map(|Activity { publish_timeout, ack_policy }| ActivityConfig {
             publish_timeout,
             ack_policy,
@@ -326,16 +346,25 @@ fn console_url(config: &Config, edges: &Edges) -> Option<String> {
 
 /// Prints the addresses and the state of the server in one line that programs can parse. If standard output is
 /// closed, the server runs on.
-fn announce(how: &str, config: &Config, edges: &Edges) {
-    let http =
-        edges.http.as_ref().map(HttpListener::address).map_or_else(|| "off".to_owned(), |address| address.to_string());
-    let peer = edges.peers.as_ref().map(|peers| format!(" peer={}", peers.network.address())).unwrap_or_default();
-    let nats = edges.nats.as_ref().map(|nats| format!(" nats={}", nats.endpoint.address())).unwrap_or_default();
-    let kafka: String =
-        edges.kafka.iter().flat_map(KafkaListener::addresses).map(|it| format!(" kafka={it}")).collect();
-    let (grpc, data) = (edges.server.grpc_address(), config.data_directory.display());
+fn announce(how: &str, config: &Config, edges: &Edges, supervisor: &Supervisor) {
+    let addresses = Addresses {
+        grpc: edges.server.grpc_address(),
+        http: edges.http.as_ref().map(HttpListener::address),
+        peer: edges.peers.as_ref().map(|peers| peers.network.address()),
+        nats: edges.nats.as_ref().map(|nats| nats.endpoint.address()),
+        kafka: edges.kafka.iter().flat_map(KafkaListener::addresses).copied().collect(),
+    };
+    if let Supervisor::Caller { listening, .. } = supervisor {
+        // The caller waits only for the first of these.
+        return drop(listening.send(addresses));
+    }
+    let Addresses { grpc, http, peer, nats, kafka } = addresses;
+    let http = http.map_or_else(|| "off".to_owned(), |address| address.to_string());
+    let named = |name: &str, address: &SocketAddr| format!(" {name}={address}");
+    let (peer, nats) = (peer.iter().map(|it| named("peer", it)), nats.iter().map(|it| named("nats", it)));
+    let others: String = peer.chain(nats).chain(kafka.iter().map(|it| named("kafka", it))).collect();
     let mut stdout = std::io::stdout();
-    let line = format!("{how}: grpc={grpc} http={http}{peer}{nats}{kafka} data={data}");
+    let line = format!("{how}: grpc={grpc} http={http}{others} data={}", config.data_directory.display());
     systemd::status(&line);
     let _ = writeln!(stdout, "liftbridged {line}");
     let _ = stdout.flush();

@@ -9,14 +9,14 @@ use liftbridge_metadata_raft::{ChangeTimes, Partition as AgreedPartition, Stream
 use liftbridge_partition::{EventTimes, RunState};
 use liftbridge_types::{AppliedSetting, BrokerId, PartitionId};
 
-use crate::broker::Broker;
+use crate::broker::AdminCalls;
 use crate::errors::DescribeError;
 use crate::requests::{BrokerDescription, PartitionDescription, StreamDescription};
 use crate::streams::{LocalStream, Purpose};
 
-impl Broker {
+impl AdminCalls<'_> {
     /// The brokers of the cluster that can be reached, this one first.
-    pub fn describe_brokers(&self, _request: &Authorized<()>) -> Vec<BrokerDescription> {
+    pub fn describe_brokers(self, _request: &Authorized<()>) -> Vec<BrokerDescription> {
         let node = &self.node;
         let describe = |(id, broker): (&BrokerId, &metadata::Broker)| {
             // This broker may have moved, and not have registered its new address yet.
@@ -37,21 +37,21 @@ impl Broker {
     }
 
     /// All streams, ordered by name, including the reserved ones.
-    pub fn describe_all_streams(&self, _request: &Authorized<()>) -> Vec<StreamDescription> {
+    pub fn describe_all_streams(self, _request: &Authorized<()>) -> Vec<StreamDescription> {
         // Copy the list first, so that the metadata is not locked while the streams are described.
         let streams: Vec<Arc<Stream>> = self.node.member.metadata.state().streams().iter().cloned().collect();
         streams.iter().map(|stream| self.describe(stream)).collect()
     }
 
     /// One stream; `None` = no stream has this name.
-    pub fn describe_stream(&self, _request: &Authorized<()>, name: &str) -> Option<StreamDescription> {
-        let stream = self.agreed(name)?;
+    pub fn describe_stream(self, _request: &Authorized<()>, name: &str) -> Option<StreamDescription> {
+        let stream = self.broker.agreed(name)?;
         Some(self.describe(&stream))
     }
 
     /// The settings that apply to a stream on this broker; `None` = no stream has this name.
-    pub fn stream_settings(&self, _request: &Authorized<()>, name: &str) -> Option<Vec<AppliedSetting>> {
-        let stream = self.agreed(name)?;
+    pub fn stream_settings(self, _request: &Authorized<()>, name: &str) -> Option<Vec<AppliedSetting>> {
+        let stream = self.broker.agreed(name)?;
         Some(self.node.replicas.stream_defaults.applied_to(&stream.overrides))
     }
 
@@ -61,12 +61,12 @@ impl Broker {
     /// Fails if the partition does not exist, or if this broker does not lead it at the moment. No broker counts as
     /// the leader of a paused partition.
     pub fn describe_partition(
-        &self,
+        self,
         _request: &Authorized<()>,
         stream: &str,
         partition: i32,
     ) -> Result<PartitionDescription, DescribeError> {
-        let stream = self.agreed(stream).ok_or(DescribeError::NotFound)?;
+        let stream = self.broker.agreed(stream).ok_or(DescribeError::NotFound)?;
         let id = PartitionId::from_wire(partition).ok_or(DescribeError::NotFound)?;
         let agreed = stream.partition(id).ok_or(DescribeError::NotFound)?;
         let here = self.node.replicas.streams.get_with_id(&stream.name, stream.id).ok_or(DescribeError::NotLeader)?;
@@ -79,22 +79,7 @@ impl Broker {
         }
     }
 
-    pub(crate) fn agreed(&self, name: &str) -> Option<Arc<Stream>> {
-        self.node.member.metadata.state().streams().get(name).cloned()
-    }
-
-    /// One partition, and its name in the metadata.
-    pub(crate) fn agreed_partition(
-        &self,
-        stream: &str,
-        partition: i32,
-    ) -> Option<(metadata::PartitionName, AgreedPartition)> {
-        let (stream, partition) = (self.agreed(stream)?, PartitionId::from_wire(partition)?);
-        let agreed = stream.partition(partition)?.clone();
-        Some((metadata::PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition }, agreed))
-    }
-
-    fn describe(&self, stream: &Stream) -> StreamDescription {
+    fn describe(self, stream: &Stream) -> StreamDescription {
         let here = self.node.replicas.streams.get_with_id(&stream.name, stream.id);
         let partitions = stream.numbered_partitions();
         StreamDescription {

@@ -1,8 +1,8 @@
 //! Measures how far consumer groups are behind. The server that keeps a position measures it, so groups without members
 //! count too. It measures only when it is asked.
 //!
-//! A group has a lag in every partition of each stream that its members read, or in which it has a position. Without a
-//! position, all messages of the partition count. `liftbridge-admin groups lag` has the same rule.
+//! A group has a lag in every partition of its [streams](GroupView::streams). Without a position, all messages of the
+//! partition count.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_types::{BrokerId, KAFKA_GROUPS, Offset, PartitionId, StreamId};
+use liftbridge_auth::Authorized;
+use liftbridge_groups::kafka::KafkaGroup;
+use liftbridge_groups::view::{GroupView, MemberView};
+use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId};
 use tokio::time::timeout;
 
-use crate::broker::Broker;
+use crate::broker::AdminCalls;
 use crate::histories::MeasuredLags;
-use crate::kafka_groups::{KafkaGroup, KafkaGroupQuery};
 use crate::peers::calls::{AskCommitted, AskGroupStreams};
 use crate::read::KeptPositions;
 use crate::reports::{CommittedRanges, GroupLag, GroupStream, KafkaGroupSize};
@@ -54,27 +56,10 @@ struct Found {
     is_partial: bool,
 }
 
-impl Found {
-    /// Adds the partitions of a stream. `position_in` returns `None` for those that another server measures.
-    fn add(
-        &mut self,
-        group: &str,
-        is_kafka: bool,
-        stream: &Arc<LocalStream>,
-        position_in: impl Fn(PartitionId) -> Option<Option<Offset>>,
-    ) {
-        let positions = stream.partitions.iter().map(|it| it.route().partition).filter_map(|partition| {
-            let next = position_in(partition)?;
-            Some(Position { group: group.to_owned(), is_kafka, stream: Arc::clone(stream), partition, next })
-        });
-        self.positions.extend(positions.take(POSITIONS_MAX - self.positions.len()));
-    }
-}
-
-impl Broker {
-    /// Measures the lag of the groups whose positions are kept here, for the next [`Broker::show_metrics`]. If a leader
+impl AdminCalls<'_> {
+    /// Measures the lag of the groups whose positions are kept here, for the next [`Self::show_metrics`]. If a leader
     /// does not answer, the last known end counts.
-    pub async fn measure_group_lags(&self) {
+    pub async fn measure_group_lags(self) {
         let (mut histories, clock) = (self.node.histories.ends.lock().await, &self.node.replicas.clock);
         if histories.measured_at.is_some_and(|at| clock.elapsed().saturating_sub(at) < FRESH_FOR) {
             return;
@@ -104,7 +89,7 @@ impl Broker {
     }
 
     /// Asks each leader once. Partitions whose leader does not answer in time are left out.
-    async fn ask_leaders(&self, positions: &[Position]) -> CommittedRanges {
+    async fn ask_leaders(self, positions: &[Position]) -> CommittedRanges {
         let mut by_leader: BTreeMap<BrokerId, BTreeSet<_>> = BTreeMap::new();
         for position in positions {
             if let Some(leader) = position.stream.partition(position.partition).and_then(|it| it.leader()) {
@@ -112,102 +97,104 @@ impl Broker {
             }
         }
         let member = &self.node.member;
-        let ask = async |(leader, partitions): (BrokerId, BTreeSet<_>)| match Vec::from_iter(partitions) {
-            own if leader == member.id => Some(self.node.led_committed(own)),
-            other => timeout(PATIENCE, member.peers.ask(&leader, AskCommitted(other))).await.ok()?.ok(),
+        let ask = async |(leader, partitions): (BrokerId, BTreeSet<_>)| {
+            timeout(PATIENCE, member.ask(&leader, AskCommitted(Vec::from_iter(partitions)))).await.ok()?.ok()
         };
         join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
     /// The streams in which this server keeps positions of Liftbridge's own groups.
-    pub(crate) async fn kept_group_streams(&self) -> Vec<GroupStream> {
-        Vec::from_iter(self.streams_of(&self.cursors().positions_of_groups(POSITIONS_MAX).await))
+    pub(crate) async fn kept_group_streams(self) -> Vec<GroupStream> {
+        let (kept, mut streams) = (self.broker.cursors().positions_of_groups(POSITIONS_MAX).await, Vec::new());
+        for (group, view) in &kept.groups {
+            let known = view.streams().into_iter().filter_map(|name| self.node.replicas.streams.get(name));
+            streams.extend(known.map(|stream| GroupStream { group: group.clone(), stream: stream.id }));
+        }
+        streams
     }
 
-    fn streams_of(&self, kept: &KeptPositions) -> BTreeSet<GroupStream> {
-        let streams = kept.positions.iter().filter_map(|(group, place, _)| {
-            Some(GroupStream { group: group.clone(), stream: self.node.replicas.streams.get(&place.stream)?.id })
-        });
-        streams.collect()
-    }
-
-    async fn find_positions(&self) -> Found {
+    async fn find_positions(self) -> Found {
         let (mut found, mut of_kafka, mut kept) = (Found::default(), Found::default(), KeptPositions::default());
         // After the timeout, the positions found so far count.
         let finding = async {
-            kept = self.cursors().positions_of_groups(POSITIONS_MAX).await;
+            kept = self.broker.cursors().positions_of_groups(POSITIONS_MAX).await;
             self.find_kafka_positions(&mut of_kafka).await;
         };
         found.is_partial = timeout(PATIENCE, finding).await.is_err() || of_kafka.is_partial;
-        let mut streams = self.streams_of(&kept);
         if kept.covers_any() {
-            found.is_partial |= !self.add_other_streams(&mut streams).await;
+            found.is_partial |= !self.add_other_streams(&mut kept.groups).await;
         }
-        let known: HashMap<_, _> =
-            kept.positions.iter().map(|(group, it, next)| ((&**group, &*it.stream, it.partition), *next)).collect();
-        for GroupStream { group, stream } in &streams {
-            let Some(stream) = self.node.replicas.streams.get_by_id(*stream) else { continue };
-            found.add(group, false, &stream, |partition| {
-                let next = known.get(&(&**group, stream.name.as_str(), partition.to_wire())).copied();
-                (next.is_some() || kept.covers(group, stream.name.as_str(), partition)).then_some(next)
-            });
+        for (group, view) in &kept.groups {
+            let positions = self.positions_of(group, view, |stream, partition| kept.covers(group, stream, partition));
+            found.positions.extend(positions.take(POSITIONS_MAX - found.positions.len()));
         }
         found.positions.extend(of_kafka.positions.into_iter().take(POSITIONS_MAX - found.positions.len()));
         Found { kafka_groups: of_kafka.kafka_groups, ..found }
     }
 
-    /// Adds the streams that members read, and those in which other servers keep positions: the positions of one group
-    /// are spread over the partitions of `__cursors`. Returns whether all these servers have answered.
-    async fn add_other_streams(&self, streams: &mut BTreeSet<GroupStream>) -> bool {
+    /// The partitions in which this server measures the lag of a group. `covers` says whether it would know a position
+    /// that the view lacks.
+    fn positions_of(
+        self,
+        group: &str,
+        view: &GroupView,
+        covers: impl Fn(&str, PartitionId) -> bool + Copy,
+    ) -> impl Iterator<Item = Position> {
+        let streams = view.streams().into_iter().filter_map(|name| self.node.replicas.streams.get(name));
+        streams.flat_map(move |stream| {
+            let known = view.positions.get(stream.name.as_str());
+            (0..stream.partitions.len()).filter_map(move |index| {
+                let partition = stream.partitions.get(index)?.route().partition;
+                let next =
+                    known.and_then(|known| u64::try_from(*known.get(&partition.to_wire())?).ok()).map(Offset::new);
+                let is_measured = next.is_some() || covers(stream.name.as_str(), partition);
+                let stream = Arc::clone(&stream);
+                is_measured.then(|| Position { group: group.to_owned(), is_kafka: false, stream, partition, next })
+            })
+        })
+    }
+
+    /// Adds the members, and the streams in which other servers keep positions: the positions of one group are spread
+    /// over the partitions of `__cursors`. Returns whether all these servers have answered.
+    async fn add_other_streams(self, groups: &mut BTreeMap<String, GroupView>) -> bool {
         let (member, local) = (&self.node.member, &self.node.replicas.streams);
-        let groups = Vec::from_iter(member.metadata.state().groups().iter().cloned());
-        for group in groups {
-            let read = group.assignment.stream_names().filter_map(|name| local.get(name.as_str()));
-            streams.extend(read.map(|stream| GroupStream { group: group.id.to_string(), stream: stream.id }));
+        let agreed = Vec::from_iter(member.metadata.state().groups().iter().cloned());
+        for group in agreed {
+            groups.entry(group.id.to_string()).or_default().members = MemberView::all_of(&group);
         }
         let Some(cursors) = local.get(CURSORS.name) else { return true };
         let others =
             BTreeSet::from_iter(cursors.partitions.iter().filter_map(|it| it.leader()).filter(|it| *it != member.id));
-        let ask = async |other: BrokerId| {
-            timeout(STREAMS_PATIENCE, member.peers.ask(&other, AskGroupStreams)).await.ok()?.ok()
-        };
+        let ask =
+            async |other: BrokerId| timeout(STREAMS_PATIENCE, member.ask(&other, AskGroupStreams)).await.ok()?.ok();
         let answers = join_all(others.into_iter().map(ask)).await;
         let has_all = answers.iter().all(Option::is_some);
-        streams.extend(answers.into_iter().flatten().flatten());
+        for GroupStream { group, stream } in answers.into_iter().flatten().flatten() {
+            let Some(stream) = local.get_by_id(stream) else { continue };
+            groups.entry(group).or_default().positions.entry(stream.name.to_string()).or_default();
+        }
         has_all
     }
 
-    async fn find_kafka_positions(&self, found: &mut Found) {
-        let streams = &self.node.replicas.streams;
-        let Some((groups, log)) = self.node.kafka_groups.get().zip(streams.get(KAFKA_GROUPS)) else { return };
-        for led in log.partitions.iter().filter(|partition| partition.leading_replica().is_some()) {
-            let describe = |query| groups.describe(led.route().partition.to_wire(), query);
-            let listed = describe(KafkaGroupQuery::All).await;
+    async fn find_kafka_positions(self, found: &mut Found) {
+        let (kafka, request) = (self.broker.kafka(), Authorized::internal(()));
+        for partition in kafka.led_group_partitions() {
+            let listed = kafka.describe_groups(&request, partition, None).await;
             found.is_partial |= listed.is_err();
             for KafkaGroup { id, member_count, .. } in listed.unwrap_or_default() {
                 if found.kafka_groups.len() == POSITIONS_MAX {
                     found.is_partial = true;
                     return;
                 }
-                found.kafka_groups.push(KafkaGroupSize { id: id.clone(), member_count });
-                match describe(KafkaGroupQuery::One(id)).await {
-                    Ok(described) => described.iter().for_each(|group| self.add_kafka_group(group, found)),
-                    Err(_) => found.is_partial = true,
+                let described = kafka.describe_groups(&request, partition, Some(&id)).await;
+                found.is_partial |= described.is_err();
+                for group in described.unwrap_or_default() {
+                    let positions = self.positions_of(&id, &group.view, |_, _| true);
+                    let positions = positions.map(|position| Position { is_kafka: true, ..position });
+                    found.positions.extend(positions.take(POSITIONS_MAX - found.positions.len()));
                 }
+                found.kafka_groups.push(KafkaGroupSize { id, member_count });
             }
-        }
-    }
-
-    fn add_kafka_group(&self, group: &KafkaGroup, found: &mut Found) {
-        let offsets = group.offsets.iter().filter_map(|(stream, partition, next)| {
-            Some(((stream.as_str(), *partition), Offset::new((*next).try_into().ok()?)))
-        });
-        let offsets: BTreeMap<_, _> = offsets.collect();
-        let assigned = group.members.iter().flat_map(|member| &member.partitions).filter(|(_, ids)| !ids.is_empty());
-        let names = offsets.keys().map(|(name, _)| *name).chain(assigned.map(|(name, _)| name.as_str()));
-        for name in BTreeSet::from_iter(names) {
-            let Some(stream) = self.node.replicas.streams.get(name) else { continue };
-            found.add(&group.id, true, &stream, |partition| Some(offsets.get(&(name, partition.to_wire())).copied()));
         }
     }
 }

@@ -18,17 +18,17 @@ use crate::admin::metrics::{
     NodeTroubles, StreamGauges, describe_streams, show_group, show_lags, show_server, show_shortages, show_stream,
     show_traffic, show_troubles,
 };
-use crate::broker::Broker;
+use crate::broker::AdminCalls;
 use crate::reports::KafkaGroupSize;
 use crate::streams::LocalReplicas;
 
 /// The most groups whose members a scrape shows. Clients choose the names of groups.
 const GROUP_SERIES_MAX: usize = 20_000;
 
-impl Broker {
+impl AdminCalls<'_> {
     /// Computes all metrics that are not counted. Called for each scrape. Metrics by stream or group go to the
     /// recorder of this thread. The recorder is new for each scrape, so the page contains no deleted streams.
-    pub fn show_metrics(&self) {
+    pub fn show_metrics(self) {
         let replicas = &self.node.replicas;
         let is_disk_full = replicas.host.full_disk().is_some();
         // Copy the list first, so that the metadata is not locked while the metrics are computed.

@@ -7,9 +7,9 @@ use liftbridge_metadata_raft::{ClusterEvent, ClusterState, Command, LogIndex, Pa
 use liftbridge_types::{BrokerId, PartitionId, StreamName};
 
 use crate::broker::AdminCalls;
+use crate::changes::check_minimum;
 use crate::errors::{MoveReplicasError, NotAgreed};
 use crate::requests::{MoveReplicas, ReplicaChange};
-use crate::streams::check_minimum;
 
 /// The servers that keep a partition, before and after a move.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use liftbridge_partition::TrafficCounts;
 use liftbridge_types::BrokerId;
 
 use crate::admin::administration::TroubledPage;
-use crate::broker::{AdminCalls, Broker};
+use crate::broker::AdminCalls;
 use crate::node::Node;
 use crate::peers::PeerError;
 use crate::peers::calls::AskReport;
@@ -25,10 +25,7 @@ impl AdminCalls<'_> {
     pub async fn survey(self, _request: &Authorized<()>, with_use: bool) -> Vec<(BrokerId, Reported)> {
         let member = &self.node.member;
         let ids: Vec<BrokerId> = member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
-        let ask = async |id: BrokerId| match id == member.id {
-            true => (id, Ok(Some(self.broker.report(with_use).await))),
-            false => (id.clone(), member.peers.ask(&id, AskReport { with_use }).await),
-        };
+        let ask = async |id: BrokerId| (id.clone(), member.ask(&id, AskReport { with_use }).await);
         join_all(ids.into_iter().map(ask)).await
     }
 
@@ -51,9 +48,9 @@ impl AdminCalls<'_> {
     }
 }
 
-impl Broker {
-    pub(crate) async fn report(&self, with_use: bool) -> ServerReport {
-        let Node { member, replicas, histories, .. } = &*self.node;
+impl AdminCalls<'_> {
+    pub(crate) async fn report(self, with_use: bool) -> ServerReport {
+        let Node { member, replicas, histories, .. } = &**self.node;
         let mut report = ServerReport {
             release: RELEASE.to_owned(),
             feature_level_max: FEATURE_LEVEL,
@@ -80,7 +77,7 @@ impl Broker {
         report
     }
 
-    fn troubles(&self) -> Vec<String> {
+    fn troubles(self) -> Vec<String> {
         let storage = self.node.storage_troubles(TroubledPage { skipped: 0, count_max: 0 }, |_| false);
         let count = |count: usize, state| (count > 0).then(|| format!("{count} partitions are {state}"));
         let troubles = [

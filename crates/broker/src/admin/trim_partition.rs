@@ -52,7 +52,7 @@ impl AdminCalls<'_> {
             .streams
             .get_with_id(&partition.stream, partition.stream_id)
             .ok_or(TrimError::NotFound)?;
-        self.broker.resume(&stream, partition.partition).await.map_err(refused)
+        self.broker.streams().resume(&stream, partition.partition).await.map_err(refused)
     }
 }
 

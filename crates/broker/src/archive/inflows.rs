@@ -111,7 +111,7 @@ impl Node {
             partition: partition.to_wire(),
             ack_policy: AckPolicy::All,
         };
-        let publisher = Broker::of(Arc::clone(self)).append_batches(Authorized::internal(request)).await;
+        let publisher = Broker::of(Arc::clone(self)).publishing().append_batches(Authorized::internal(request)).await;
         let (publisher, mut outcomes) = (publisher.map_err(|error| unavailable(&error))?.without_others(), Vec::new());
         for batch in batches {
             let copy =

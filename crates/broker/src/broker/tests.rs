@@ -25,10 +25,10 @@ use liftbridge_partition::{
 use liftbridge_types::{AckPolicy, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
 
 use super::*;
+use crate::Subscription;
 use crate::config::BrokerConfig;
 use crate::errors::{ChangeStreamError, CreateStreamError, DescribeError, StartError};
 use crate::publish::{SubjectRefusal, SubjectReply};
-use crate::read::Subscription;
 use crate::requests::{
     CreateStream, DeleteStream, GroupReader, PauseStream, PublishToSubject, ReplicationFactor, SetStreamReadonly,
     Shutdown, Subscribe,
@@ -59,16 +59,16 @@ fn stream(name: &str) -> CreateStream {
 }
 
 async fn create(broker: &Broker, request: CreateStream) {
-    broker.create_stream(Authorized::internal(request)).await.unwrap();
+    broker.streams().create_stream(Authorized::internal(request)).await.unwrap();
 }
 
 async fn delete(broker: &Broker, name: &str) -> Result<(), ChangeStreamError> {
-    broker.delete_stream(Authorized::internal(DeleteStream { name: name.to_owned() })).await
+    broker.streams().delete_stream(Authorized::internal(DeleteStream { name: name.to_owned() })).await
 }
 
 async fn pause(broker: &Broker, name: &str, partitions: &[i32], resume_all: bool) -> Result<(), ChangeStreamError> {
     let request = PauseStream { name: name.to_owned(), partitions: partitions.to_vec(), resume_all };
-    broker.pause_stream(Authorized::internal(request)).await
+    broker.streams().pause_stream(Authorized::internal(request)).await
 }
 
 async fn set_readonly(
@@ -78,7 +78,7 @@ async fn set_readonly(
     readonly: bool,
 ) -> Result<(), ChangeStreamError> {
     let request = SetStreamReadonly { name: name.to_owned(), partitions: partitions.to_vec(), readonly };
-    broker.set_stream_readonly(Authorized::internal(request)).await
+    broker.streams().set_stream_readonly(Authorized::internal(request)).await
 }
 
 fn message(value: &'static str) -> Message {
@@ -92,7 +92,7 @@ fn to(stream: &str, partition: i32, value: &'static str) -> Publish {
 
 async fn publish(broker: &Broker, request: Publish) -> PublishOutcome {
     let (reply, outcome) = PublishReply::one();
-    broker.publish(Authorized::internal(request), reply).await;
+    broker.publishing().publish(Authorized::internal(request), reply).await;
     outcome.await.expect("a reply is answered even when it is dropped")
 }
 
@@ -104,7 +104,7 @@ async fn publish_ok(broker: &Broker, stream: &str, partition: i32, value: &'stat
 async fn publish_to_subject(broker: &Broker, subject: &str, value: &'static str) -> PublishOutcome {
     let (reply, outcome) = SubjectReply::one();
     let request = PublishToSubject { subject: subject.to_owned(), message: message(value), ack_policy: AckPolicy::All };
-    broker.publish_to_subject(Authorized::internal(request), reply, None).await;
+    broker.publishing().publish_to_subject(Authorized::internal(request), reply, None).await;
     let outcome = outcome.await.expect("a reply is answered even when it is dropped");
     outcome.map_err(|refusal| refusal.error)
 }
@@ -129,7 +129,7 @@ fn reading(stream: &str, partition: i32) -> Subscribe {
 
 /// The values of the messages in a partition, from the first to the newest.
 async fn values(broker: &Broker, stream: &str, partition: i32) -> Vec<String> {
-    let mut subscription = match broker.subscribe(Authorized::internal(reading(stream, partition))).await {
+    let mut subscription = match broker.reading().subscribe(Authorized::internal(reading(stream, partition))).await {
         Ok(subscription) => subscription,
         Err(SubscribeError::Empty) => return Vec::new(),
         Err(error) => panic!("{stream}/{partition}: {error}"),
@@ -147,6 +147,6 @@ async fn values(broker: &Broker, stream: &str, partition: i32) -> Vec<String> {
 }
 
 fn paused(broker: &Broker, name: &str) -> Vec<bool> {
-    let described = broker.describe_stream(&Authorized::internal(()), name).unwrap();
+    let described = broker.admin().describe_stream(&Authorized::internal(()), name).unwrap();
     described.partitions.iter().map(|partition| partition.paused).collect()
 }

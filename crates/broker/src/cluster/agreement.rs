@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{
-    Command, LogIndex, Metadata, PROPOSALS_WAITING_MAX, ProposalOutcome, ProposalReply, ProposeError, Standing,
-    Unavailable,
+    CallReply, Command, LogIndex, Metadata, PROPOSALS_WAITING_MAX, ProposalOutcome, ProposalReply, ProposeError,
+    Standing, Unanswered, Unavailable,
 };
 use liftbridge_types::BrokerId;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -135,4 +135,12 @@ impl Agreement {
             Ok(ProposeAnswer::Unknown) | Err(PeerError::Unknown { .. }) => Err(Unavailable::LeadershipLost.into()),
         }
     }
+}
+
+/// Makes a call that answers through a reply, and waits for the answer.
+pub(crate) async fn answered<T: Unanswered + Send + 'static>(call: impl FnOnce(CallReply<T>)) -> T {
+    let (sender, receiver) = oneshot::channel();
+    call(CallReply::new(move |answer| drop(sender.send(answer))));
+    // The reply answers even when it is dropped.
+    receiver.await.unwrap_or_else(|_| T::unanswered())
 }

@@ -22,7 +22,7 @@ impl ClusterMember {
     }
 
     /// Translates the metadata's reason into the broker's.
-    pub(super) fn unavailable(&self, reason: Unavailable) -> MetadataUnavailable {
+    pub(crate) fn unavailable(&self, reason: Unavailable) -> MetadataUnavailable {
         match reason {
             Unavailable::Busy => MetadataUnavailable::NoLeader { why: None },
             Unavailable::NotController { .. } => MetadataUnavailable::NoLeader { why: self.no_majority() },

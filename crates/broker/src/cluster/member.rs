@@ -12,7 +12,8 @@ use crate::cluster::agreement::Agreement;
 use crate::cluster::moved_servers::MovedServers;
 use crate::cluster::progress::Progress;
 use crate::cluster::{Lifecycle, Readiness};
-use crate::peers::Peers;
+use crate::peers::calls::PeerCall;
+use crate::peers::{PeerError, PeerInbox, Peers};
 
 /// This server as a member of its cluster.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(crate) struct ClusterMember {
     pub(crate) metadata: Metadata,
     pub(crate) agreement: Agreement,
     pub(crate) peers: Arc<dyn Peers>,
+    /// Answers the calls that this server makes to itself. Unset until it answers other servers.
+    inbox: OnceLock<Arc<dyn PeerInbox>>,
     pub(crate) moved_servers: MovedServers,
     /// This server's role in the metadata's raft group, and the controller it knows.
     pub(crate) standing: watch::Receiver<Standing>,
@@ -38,6 +41,18 @@ pub(crate) struct ClusterMember {
 }
 
 impl ClusterMember {
+    /// From now on `inbox` answers the calls to this server.
+    pub(crate) fn open(&self, inbox: Arc<dyn PeerInbox>) {
+        self.peers.open(Arc::clone(self.inbox.get_or_init(|| inbox)));
+    }
+
+    /// Makes a call to a server, such as the leader of a partition. It may be this one.
+    pub(crate) async fn ask<C: PeerCall>(&self, to: &BrokerId, call: C) -> Result<C::Answer, PeerError> {
+        let Some(inbox) = self.inbox.get().filter(|_| *to == self.id) else { return self.peers.ask(to, call).await };
+        let gone = || PeerError::NotSent { peer: to.to_string(), reason: "it has stopped".to_owned() };
+        inbox.answer(call.into()).await.and_then(C::answer_in).ok_or_else(gone)
+    }
+
     /// A member that has not registered yet. `carried_out` reports how far this server has followed the metadata log.
     pub(crate) fn new(
         id: BrokerId,
@@ -51,6 +66,7 @@ impl ClusterMember {
             agreement: Agreement::new(metadata.clone(), Arc::clone(&peers), standing.clone(), carried_out),
             metadata,
             peers,
+            inbox: OnceLock::new(),
             moved_servers: MovedServers::default(),
             standing,
             lifecycle: Lifecycle::default(),
@@ -104,7 +120,7 @@ impl ClusterMember {
     }
 
     /// Notes whether the controller has not answered for a whole session timeout.
-    pub(super) fn note_cut_off(&self, is_cut_off: bool) {
+    pub(crate) fn note_cut_off(&self, is_cut_off: bool) {
         self.cut_off.store(is_cut_off, Ordering::Relaxed);
     }
 

@@ -14,3 +14,6 @@ pub(crate) enum Patience {
     /// This long for each request.
     Each(Duration),
 }
+
+/// How long a request waits for this server to learn of a change of the metadata that its sender knows already.
+pub(crate) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);

@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{MoveLeader, PartitionName};
 use liftbridge_partition::Partition;
 use tokio::task::JoinSet;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
 
 /// How often the free space is checked.
@@ -45,17 +45,18 @@ pub(crate) async fn make_way_when_full(node: Weak<Node>) {
         skipped = if skipped < led.len() { skipped } else { 0 };
         let broker = Broker::of(node);
         let next = led.into_iter().skip(skipped).take(MOVES_AT_ONCE_MAX);
-        let handing_on: JoinSet<()> = next.map(|(name, replica)| broker.clone().hand_on(name, replica)).collect();
+        let hand_on = |broker: Broker, name, replica| async move { broker.leaderships().hand_on(name, replica).await };
+        let handing_on: JoinSet<()> = next.map(|(name, replica)| hand_on(broker.clone(), name, replica)).collect();
         skipped += handing_on.len();
         handing_on.join_all().await;
     }
 }
 
-impl Broker {
+impl LeadershipCalls<'_> {
     /// Makes an in-sync replica the leader that has not reported a full disk, if there is one.
     async fn hand_on(self, name: PartitionName, replica: Arc<Partition>) {
         let Some(said) = replica.explain().await else { return };
-        let agreed = self.agreed(name.stream.as_str()).filter(|stream| stream.id == name.stream_id);
+        let agreed = self.broker.agreed(name.stream.as_str()).filter(|stream| stream.id == name.stream_id);
         let Some(partition) = agreed.as_ref().and_then(|stream| stream.partition(name.partition)) else { return };
         if let Some(to) = said.successor.filter(|to| partition.isr.contains(to)) {
             self.give_back(MoveLeader { partition: name, epoch: partition.epoch, to, leaves: true }).await;

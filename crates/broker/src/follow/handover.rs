@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
 use crate::streams::LocalPartition;
 
@@ -62,20 +62,20 @@ impl Drop for QueuedPartitions {
     fn drop(&mut self) {
         for partition in &self.partitions {
             partition.forwarding().release();
-            self.broker.move_line(partition);
+            self.broker.publishing().move_line(partition);
         }
         self.broker.node.replicas.opened.notify_waiters();
     }
 }
 
-impl Broker {
+impl LeadershipCalls<'_> {
     /// Makes other brokers the leaders of the partitions led here, and another server the controller. This takes a
     /// few seconds at most. Messages that are published through this broker then go to the new leaders, so call this
     /// before the clients are disconnected. A second call does nothing.
     ///
     /// A server that is alone has no other server to hand over to. If the cluster does not answer, it fences this
     /// broker later, when it no longer hears from it.
-    pub async fn transfer_leaderships(&self) {
+    pub async fn transfer_leaderships(self) {
         let node = &self.node;
         if node.member.standing.borrow().alone || !node.member.begin_leaving() {
             return;
@@ -83,7 +83,7 @@ impl Broker {
         let streams = node.replicas.streams.all();
         let all = streams.iter().flat_map(|stream| &stream.partitions);
         let led = all.filter(|partition| partition.leading_replica().is_some_and(|replica| replica.is_replicated()));
-        let held = QueuedPartitions::new(self, led.cloned().collect());
+        let held = QueuedPartitions::new(self.broker, led.cloned().collect());
         // Publishes that are not committed by then end with an error that says so.
         held.settle().await;
         held.give_away();
@@ -107,7 +107,7 @@ impl Broker {
     pub(crate) async fn give_back(self, command: MoveLeader) {
         let MoveLeader { partition: name, to, .. } = &command;
         let Some(partition) = self.partition_of(&command) else { return };
-        let held = QueuedPartitions::new(&self, vec![partition]);
+        let held = QueuedPartitions::new(self.broker, vec![partition]);
         if !held.settle().await {
             tracing::debug!(stream = %name.stream, partition = %name.partition, %to,
                 "a leadership is given back later: not everything is committed");
@@ -121,7 +121,7 @@ impl Broker {
         }
     }
 
-    pub(super) fn partition_of(&self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
+    pub(super) fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
         self.node.replicas.streams.get_with_id(&name.stream, name.stream_id)?.partition(name.partition).cloned()
     }
 }
@@ -140,7 +140,8 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
             continue;
         }
         let broker = Broker::of(node);
-        let giving_back: JoinSet<()> = moves.into_iter().map(|command| broker.clone().give_back(command)).collect();
+        let give_back = |broker: Broker, command| async move { broker.leaderships().give_back(command).await };
+        let giving_back: JoinSet<()> = moves.into_iter().map(|command| give_back(broker.clone(), command)).collect();
         giving_back.join_all().await;
     }
 }

@@ -58,11 +58,11 @@ async fn carry_out(replicas: &LocalReplicas, request: MetadataRequest) {
 
 /// A change that a partition requests, ready to be proposed.
 #[derive(Clone, Debug)]
-pub struct RequestedChange {
+pub(crate) struct RequestedChange {
     /// The partition that requests it.
-    pub partition: PartitionName,
+    pub(crate) partition: PartitionName,
     /// The command to propose.
-    pub command: Command,
+    pub(crate) command: Command,
     /// If the request is for other in-sync replicas: the version of the partition that it would change.
     in_sync_epoch: Option<PartitionEpoch>,
 }

@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{Command, MoveLeader, OPERATIONS_LEVEL, ProposeErr
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::handover::{PATIENCE, QueuedPartitions};
-use crate::broker::Broker;
+use crate::broker::LeadershipCalls;
 
 /// The most moves in one entry of the metadata log. Each takes up to 600 bytes.
 const BATCH_MAX: usize = 1000;
@@ -34,14 +34,14 @@ impl TransferPace {
     }
 }
 
-impl Broker {
-    /// Begins the stop: hands the leaderships over in steps. Call [`Broker::transfer_leaderships`] afterwards, for the
-    /// rest. A cluster below feature level 8 has no steps.
-    pub async fn transfer_leaderships_in_steps(&self, pace: TransferPace) {
+impl LeadershipCalls<'_> {
+    /// Begins the stop: hands the leaderships over in steps. Call [`Self::transfer_leaderships`] afterwards, for
+    /// the rest. A cluster below feature level 8 has no steps.
+    pub async fn transfer_leaderships_in_steps(self, pace: TransferPace) {
         if self.node.member.standing.borrow().alone {
             return;
         }
-        if self.check_level(OPERATIONS_LEVEL).is_ok() {
+        if self.broker.check_level(OPERATIONS_LEVEL).is_ok() {
             let end = Instant::now() + pace.time_max;
             match timeout_at(end, self.move_in_steps(pace, end)).await {
                 Ok(Ok(())) => {}
@@ -63,7 +63,7 @@ impl Broker {
     }
 
     /// Takes steps until no leadership is left that can move, or this server no longer hears from a controller.
-    async fn move_in_steps(&self, pace: TransferPace, end: Instant) -> Result<(), ProposeError> {
+    async fn move_in_steps(self, pace: TransferPace, end: Instant) -> Result<(), ProposeError> {
         let member = &self.node.member;
         // A slow moment does not end the steps: an overloaded cluster needs them most.
         let reach = async |command| timeout(PATIENCE, member.agreement.reach(command)).await.ok().transpose();
@@ -83,7 +83,8 @@ impl Broker {
                 logged_batch = batch;
             }
             moves.truncate(batch);
-            let held = QueuedPartitions::new(self, moves.iter().filter_map(|one| self.partition_of(one)).collect());
+            let held =
+                QueuedPartitions::new(self.broker, moves.iter().filter_map(|one| self.partition_of(one)).collect());
             if !held.settle().await {
                 // These wait for the last move, or they would delay every step.
                 let is_stuck = |one: &mut _| !self.partition_of(one).is_some_and(|partition| partition.is_settled());

@@ -1,23 +1,24 @@
-//! Lets operators and restores reach Kafka's groups. Every change goes through the running coordinator, which would not
-//! see a record that is written behind it.
+//! Kafka's groups on this server. The leader of each partition of `__kafka_groups` coordinates the groups whose records
+//! are there, whether or not it listens for Kafka's clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{LogIndex, Stream};
-use liftbridge_types::PartitionId;
-use tokio::time::{Instant, sleep};
-
-use super::GroupLogError;
-use crate::broker::KafkaCalls;
-use crate::kafka_groups::{
-    KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupQuery, KafkaGroups, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
+use liftbridge_groups::kafka::{
+    Group, Groups, KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
     KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
 };
-use crate::publish::CATCHING_UP_PATIENCE;
-use crate::streams::is_half_restored;
+use liftbridge_keeper::{KeeperError, Shard};
+use liftbridge_metadata_raft::{LogIndex, Stream};
+use liftbridge_types::{KAFKA_GROUPS, PartitionId, StreamId};
+use tokio::time::{Instant, sleep};
+
+use crate::broker::KafkaCalls;
+use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::own_streams::make_own_stream;
+use crate::streams::{GROUPS_OF_KAFKA, is_half_restored};
 
 /// How long a move looks for the coordinator. Its client asks again.
 const MOVE_PATIENCE: Duration = Duration::from_secs(3);
@@ -25,12 +26,48 @@ const MOVE_PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl KafkaCalls<'_> {
-    /// Makes the coordinator known. It must not keep the broker alive.
-    pub fn attach_groups(self, groups: Arc<dyn KafkaGroups>) {
-        self.node.kafka_groups.get_or_init(|| groups);
+    /// The stream, if it exists.
+    fn groups_stream(self) -> Option<Arc<Stream>> {
+        self.stream(KAFKA_GROUPS).filter(|_| self.broker.is_servers_stream(KAFKA_GROUPS))
     }
 
-    /// Groups in this partition of `__kafka_groups`, by id.
+    /// The stream. Creates it when the first group needs it.
+    ///
+    /// # Errors
+    /// When the cluster cannot create it now, or a user's stream has the name.
+    pub async fn make_groups_stream(self) -> Result<Arc<Stream>, KafkaGroupsError> {
+        let made = make_own_stream(self.node, GROUPS_OF_KAFKA.definition(self.now())).await;
+        made.inspect_err(|error| tracing::debug!(%error, "`{KAFKA_GROUPS}` was not created"))
+            .map_err(|_| KafkaGroupsError::NoCoordinator)?;
+        self.groups_stream().ok_or(KafkaGroupsError::Taken)
+    }
+
+    /// The partitions of the stream that this server leads.
+    pub fn led_group_partitions(self) -> Vec<i32> {
+        let Some(stream) = self.groups_stream() else { return Vec::new() };
+        let led = stream.numbered_partitions().filter(|(_, it)| it.leader.as_ref() == Some(self.broker.id()));
+        led.map(|(partition, _)| partition.to_wire()).collect()
+    }
+
+    /// The groups in this partition of the stream. They are loaded when they are first asked for.
+    ///
+    /// # Errors
+    /// When another server coordinates them.
+    pub async fn groups_in(self, partition: i32) -> Result<Arc<Shard<Groups>>, KeeperError> {
+        let partition = PartitionId::from_wire(partition).ok_or(KeeperError::NotLeader)?;
+        self.broker.own_streams().kept(&self.node.keepers.kafka_groups, GROUPS_OF_KAFKA, partition).await
+    }
+
+    /// The groups among which this one is.
+    ///
+    /// # Errors
+    /// When another server coordinates them.
+    pub async fn groups_with(self, id: &str) -> Result<Arc<Shard<Groups>>, KeeperError> {
+        let stream = self.groups_stream().ok_or(KeeperError::NotLeader)?;
+        self.groups_in(partition_of_kafka_group(id, &stream)).await
+    }
+
+    /// The groups in this partition of the stream by id, or `only` one of them with its members and offsets.
     ///
     /// # Errors
     /// See [`KafkaGroupsError`].
@@ -38,10 +75,17 @@ impl KafkaCalls<'_> {
         self,
         _request: &Authorized<()>,
         partition: i32,
-        query: KafkaGroupQuery,
+        only: Option<&str>,
     ) -> Result<Vec<KafkaGroup>, KafkaGroupsError> {
-        self.group_log(partition).map_err(|_| KafkaGroupsError::NotLeader)?;
-        self.node.kafka_groups.get().ok_or(KafkaGroupsError::Loading)?.describe(partition, query).await
+        let describe = |groups: &mut Groups| match only {
+            None => groups.iter().map(Group::summary).collect(),
+            Some(id) => Vec::from_iter(groups.get(id).map(|group| group.details(|name| self.id_of(name)))),
+        };
+        Ok(self.groups_in(partition).await?.with(describe).await?)
+    }
+
+    fn id_of(self, stream: &str) -> Option<StreamId> {
+        self.stream(stream).map(|stream| stream.id)
     }
 
     /// Whether a restore may still bring offsets in this stream. A consumer that hears "no offset" before that skips
@@ -73,10 +117,7 @@ impl KafkaCalls<'_> {
         if changes.is_empty() {
             return Ok(());
         }
-        let groups = self.make_groups_stream().await.map_err(|error| match error {
-            GroupLogError::Taken => KafkaGroupsError::Taken,
-            GroupLogError::Unavailable(_) => KafkaGroupsError::NoCoordinator,
-        })?;
+        let groups = self.make_groups_stream().await?;
         let (groups_partition, changes) = (partition_of_kafka_group(&group, &groups), changes.into_values().collect());
         let changes = KafkaOffsetChanges { groups_partition, is_restored: false, changes, owner };
         self.change_offsets(&changes, MOVE_PATIENCE).await
@@ -92,8 +133,7 @@ impl KafkaCalls<'_> {
         while Instant::now() < end && member.lifecycle.is_running() {
             let partition = self.groups_stream().zip(PartitionId::from_wire(changes.groups_partition));
             let outcome = match partition.and_then(|(stream, id)| stream.partition(id)?.leader.clone()) {
-                Some(leader) if leader == member.id => Some(self.change_offsets_here(changes.clone()).await),
-                Some(leader) => member.peers.ask(&leader, changes.clone()).await.ok(),
+                Some(leader) => member.ask(&leader, changes.clone()).await.ok(),
                 None => None,
             };
             match outcome {
@@ -109,6 +149,7 @@ impl KafkaCalls<'_> {
         // The id of a stream is the index of its creation. An offset in an unknown stream would not count.
         let newest = changes.changes.iter().map(|change| change.stream_id.get()).max().unwrap_or(0);
         self.node.member.agreement.catch_up_to(LogIndex::new(newest), CATCHING_UP_PATIENCE).await;
-        self.node.kafka_groups.get().ok_or(KafkaGroupsError::Loading)?.change(changes).await
+        let groups = self.groups_in(changes.groups_partition).await?;
+        groups.with(|groups| groups.change_offsets(changes, |name| self.id_of(name))).await?
     }
 }

@@ -1,17 +1,20 @@
 //! The calls between the servers of a cluster. Each is a type with one row in the table at the end, one arm in
 //! `cluster/inbox`, and its wire form in `liftbridge-peer`.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
+use liftbridge_groups::cursors::{
+    CursorError, FetchCursor, FoundCursor, PartitionExtent, PositionCorrection, SetCursor,
+};
+use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChanges};
+use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId};
 
 use crate::access_follower::AccessStanding;
-use crate::kafka_groups::{KafkaGroupsError, KafkaOffsetChanges};
-use crate::read::{CursorError, Fetch, FetchCursor, FetchError, Fetched, FoundCursor, SetCursor};
 use crate::reports::{CommittedRanges, GroupStream, ServerReport};
+use crate::requests::{Fetch, FetchError, Fetched};
 
 /// How long a change of rules waits for the other servers to use it.
 pub const ACCESS_PATIENCE: Duration = Duration::from_secs(5);
@@ -97,43 +100,6 @@ pub enum ProposeAnswer {
     },
     /// The command was proposed, and it is not known whether it was committed.
     Unknown,
-}
-
-/// The end of a partition's log, as its leader knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionExtent {
-    /// The offset of the next message.
-    pub log_end: Offset,
-    /// The messages given to the member that currently reads the partition for a consumer group; `None` = no member
-    /// reads it.
-    pub given: Option<Range<Offset>>,
-}
-
-/// A consumer group begins to read a partition, or begins again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PositionCorrection {
-    /// The group.
-    pub group: GroupId,
-    /// The stream's id. A new stream of the same name has another one.
-    pub stream: StreamId,
-    /// The partition.
-    pub partition: PartitionId,
-    /// The end of the partition's log, if the group's position is beyond it. Then a stored position beyond it is
-    /// moved back.
-    pub log_end: Option<Offset>,
-    /// The message that the group processes next if its stored position was moved back, or if none is stored.
-    pub goes_on_at: Offset,
-    /// The owner of the position, if it is new.
-    pub owner: Option<Owner>,
-}
-
-/// Partitions assigned to members of a consumer group that do not read them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnreadPartitions {
-    /// The group.
-    pub group: GroupId,
-    /// The partitions, each with its stream's id.
-    pub partitions: Vec<(StreamId, PartitionId)>,
 }
 
 /// The stored position of a consumer group.

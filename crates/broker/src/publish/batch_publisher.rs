@@ -13,11 +13,10 @@ use liftbridge_partition::{
 use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
 
-use crate::broker::Broker;
-use crate::publish::publish_one::Target;
+use crate::broker::{Broker, PublishCalls};
 use crate::publish::sent_stamp::SentStamp;
 use crate::requests::AppendBatches;
-use crate::streams::Purpose;
+use crate::streams::{Purpose, Target};
 
 /// Publishes the batches of one client to one partition, in their order. Once one of them is not stored, later ones are
 /// refused.
@@ -42,17 +41,17 @@ pub struct PublishedBatch {
     pub for_others: Option<EncodedBatch>,
 }
 
-impl Broker {
+impl PublishCalls<'_> {
     /// Begins to publish batches to a partition.
     ///
     /// # Errors
     /// When there is no such partition.
-    pub async fn append_batches(&self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
+    pub async fn append_batches(self, request: Authorized<AppendBatches>) -> Result<BatchPublisher, PublishError> {
         let sender = request.owner().cloned();
         let AppendBatches { stream, partition, ack_policy } = request.into_request();
         let target = self.awaited_target(&stream, partition).await?;
         Ok(BatchPublisher {
-            broker: self.clone(),
+            broker: self.broker.clone(),
             target,
             ack_policy,
             sender,
@@ -95,7 +94,7 @@ impl BatchPublisher {
             broker.node.await_stamp(SentStamp { stamp, sender, is_kafka: batch.is_verbatim() }).await?;
         }
         target.admits(checked.writer(), *ack_policy)?;
-        broker.resume_all(&target.stream).await;
+        broker.streams().resume_all(&target.stream).await;
         let for_others = (*tells_others && !broker.node.others(target).are_none()).then(|| batch.clone());
         let permit =
             broker.node.replicas.host.admission().acquire_cost(sender.as_ref(), cost_bytes(batch.bytes())).await;
@@ -108,7 +107,7 @@ impl BatchPublisher {
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {
-            broker.resume_for_held(Arc::clone(partition)).await;
+            broker.publishing().resume_for_held(Arc::clone(partition)).await;
         }
         Ok(PublishedBatch { outcome, for_others })
     }
@@ -128,7 +127,7 @@ impl BatchPublisher {
             };
             let mut single = Publish::new(Arc::clone(&stream), self.target.id.to_wire(), message, self.ack_policy);
             single.stamp = stamp.map(|first| first.plus(index));
-            self.broker.relay(&self.target, &single, None).await;
+            self.broker.publishing().relay(&self.target, &single, None).await;
         }
     }
 }

@@ -106,7 +106,7 @@ impl Burst {
     ) {
         self.admit(broker, partition, under).await;
         if self.is_held {
-            broker.resume_for_held(Arc::clone(partition)).await;
+            broker.publishing().resume_for_held(Arc::clone(partition)).await;
         }
     }
 
@@ -139,7 +139,7 @@ impl Burst {
             }
             Err(PublishError::NotLeader) => {
                 for (request, reply) in self.messages.drain(..) {
-                    broker.forward_admitted(partition, request, reply, permit.clone(), under);
+                    broker.publishing().forward_admitted(partition, request, reply, permit.clone(), under);
                 }
             }
             Err(refusal) => self.refuse(&refusal),

@@ -25,22 +25,21 @@ use liftbridge_partition::{AdmissionPermit, Publish, PublishError, PublishReply}
 use liftbridge_types::LeaderEpoch;
 use tokio::time::Instant;
 
-use crate::broker::Broker;
-use crate::cluster::Patience;
-use crate::publish::forwarding_queue::{QueuedMessage, RETRY};
-use crate::publish::publish_one::CATCHING_UP_PATIENCE;
+use crate::broker::PublishCalls;
+use crate::cluster::{CATCHING_UP_PATIENCE, Patience};
 use crate::streams::LocalPartition;
+use crate::streams::forwarding_queue::{QueuedMessage, RETRY};
 
 /// How long a message waits for a leader if its publisher does not say how long it waits for the answer.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a message waits at most if its publisher does say. While it waits, it takes up room in the server's
 /// admission.
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
-impl Broker {
+impl PublishCalls<'_> {
     /// Puts an admitted message into the queue for the leader of its partition, behind earlier messages. A message
     /// that came `under` a leadership of this broker is refused if that leadership is over. Never waits.
     pub(crate) fn forward_admitted(
-        &self,
+        self,
         partition: &Arc<LocalPartition>,
         request: Publish,
         reply: PublishReply,
@@ -48,7 +47,8 @@ impl Broker {
         under: Option<LeaderEpoch>,
     ) {
         let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
-        let end = self.end_of(if matches!(self.patience, Patience::Unsaid) { PATIENCE } else { PATIENCE_MAX });
+        let end =
+            self.broker.end_of(if matches!(self.broker.patience, Patience::Unsaid) { PATIENCE } else { PATIENCE_MAX });
         let held = QueuedMessage { request, reply, permit, under, end };
         let is_leading = partition.leading_replica().is_some_and(|replica| !replica.is_lapsed());
         match partition.forwarding().enter(held, is_leading) {
@@ -58,7 +58,7 @@ impl Broker {
     }
 
     /// Hands over every message that can be handed over now.
-    pub(crate) fn move_line(&self, partition: &Arc<LocalPartition>) {
+    pub(crate) fn move_line(self, partition: &Arc<LocalPartition>) {
         let is_retry_due = loop {
             match partition.forwarding().take(partition.leadership()) {
                 Ok((leader, taken)) if leader == self.node.member.id => return self.publish_taken(partition, taken),
@@ -74,33 +74,36 @@ impl Broker {
             }
         };
         if is_retry_due {
-            let (broker, partition) = (self.clone(), Arc::clone(partition));
+            let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
             self.node.runtime.spawn(async move {
                 tokio::time::sleep(RETRY).await;
                 partition.forwarding().begin_retry();
-                broker.move_line(&partition);
+                broker.publishing().move_line(&partition);
             });
         }
     }
 
     /// Publishes queued messages on this broker, which has become the leader while they waited.
-    fn publish_taken(&self, partition: &Arc<LocalPartition>, taken: Vec<(u64, QueuedMessage)>) {
-        let (broker, partition) = (self.clone(), Arc::clone(partition));
+    fn publish_taken(self, partition: &Arc<LocalPartition>, taken: Vec<(u64, QueuedMessage)>) {
+        let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
         self.node.runtime.spawn(async move {
             let caught_up_by = Instant::now() + CATCHING_UP_PATIENCE;
             for (ticket, held) in taken {
                 let (request, permit, end) = (held.request.clone(), held.permit.clone(), caught_up_by.min(held.end));
-                broker.publish_here(request, broker.settling(&partition, ticket, held), permit, end).await;
+                broker
+                    .publishing()
+                    .publish_here(request, broker.publishing().settling(&partition, ticket, held), permit, end)
+                    .await;
             }
             partition.forwarding().moved();
-            broker.move_line(&partition);
+            broker.publishing().move_line(&partition);
         });
     }
 
     /// Wraps `reply`: if the partition has no leader because a majority of the cluster is missing, the refusal
     /// names the missing servers.
-    fn naming_the_missing(&self, reply: PublishReply) -> PublishReply {
-        let node = Arc::clone(&self.node);
+    fn naming_the_missing(self, reply: PublishReply) -> PublishReply {
+        let node = Arc::clone(self.node);
         PublishReply::calling(move |outcome| {
             reply.answer(match outcome {
                 Err(PublishError::NotLeader) => Err(node.member.no_leader_error()),
@@ -110,8 +113,8 @@ impl Broker {
     }
 
     /// The reply for a message that is handed over: puts it back into the queue if it was not stored.
-    fn settling(&self, partition: &Arc<LocalPartition>, ticket: u64, held: QueuedMessage) -> PublishReply {
-        let (broker, partition) = (self.clone(), Arc::clone(partition));
+    fn settling(self, partition: &Arc<LocalPartition>, ticket: u64, held: QueuedMessage) -> PublishReply {
+        let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
         PublishReply::calling(move |outcome| {
             // The other server is stopping, so it leads no more. The message can go to the next leader.
             let outcome = match outcome {
@@ -121,7 +124,7 @@ impl Broker {
                 outcome => outcome,
             };
             if partition.forwarding().settle(ticket, held, outcome) {
-                broker.move_line(&partition);
+                broker.publishing().move_line(&partition);
             }
         })
     }
@@ -134,9 +137,10 @@ mod tests {
     use liftbridge_types::{BrokerId, Offset, SettingOverrides, StreamName, Subject};
 
     use super::*;
+    use crate::broker::Broker;
     use crate::config::BrokerConfig;
-    use crate::publish::forwarding_queue::tests::held;
     use crate::requests::{CreateStream, ReplicationFactor, Shutdown};
+    use crate::streams::forwarding_queue::tests::held;
 
     /// A broker with the stream `foo`.
     async fn broker_with_stream() -> Broker {
@@ -150,7 +154,7 @@ mod tests {
             replication_factor: ReplicationFactor::Count(1),
             overrides: SettingOverrides::default(),
         };
-        broker.create_stream(Authorized::internal(foo)).await.unwrap();
+        broker.streams().create_stream(Authorized::internal(foo)).await.unwrap();
         broker
     }
 
@@ -162,12 +166,12 @@ mod tests {
         for _ in 0..3 {
             let (mut held, outcome) = held();
             held.permit = everything.clone();
-            let partition = broker.target(&held.request.stream, held.request.partition).unwrap().partition;
+            let partition = broker.publishing().target(&held.request.stream, held.request.partition).unwrap().partition;
             assert!(partition.forwarding().enter(held, true).is_ok());
             outcomes.push((partition, outcome));
         }
         drop(everything);
-        broker.move_line(&outcomes[0].0);
+        broker.publishing().move_line(&outcomes[0].0);
         for (offset, (_, outcome)) in outcomes.into_iter().enumerate() {
             let outcome = tokio::time::timeout(PATIENCE, outcome).await.expect("it waits for what it holds itself");
             assert_eq!(outcome.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));
@@ -180,8 +184,8 @@ mod tests {
         let broker = broker_with_stream().await;
         for (offset, refusal) in [PublishError::NotLeader, PublishError::ShuttingDown].into_iter().enumerate() {
             let (held, outcome) = held();
-            let partition = broker.target(&held.request.stream, held.request.partition).unwrap().partition;
-            let reply = broker.settling(&partition, 0, held);
+            let partition = broker.publishing().target(&held.request.stream, held.request.partition).unwrap().partition;
+            let reply = broker.publishing().settling(&partition, 0, held);
             // Log workers are not threads of the runtime.
             std::thread::spawn(move || reply.answer(Err(refusal))).join().unwrap();
             assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));

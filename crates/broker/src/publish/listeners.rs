@@ -8,13 +8,12 @@ use liftbridge_auth::Authorized;
 use liftbridge_partition::{PartitionRoute, PublishError, PublishReply};
 use liftbridge_types::{LeaderEpoch, PartitionId, StreamId, Subject};
 
-use crate::broker::Broker;
+use crate::broker::{Broker, PublishCalls};
 use crate::node::Node;
 use crate::publish::bursts::Bursts;
-use crate::publish::listener_news::ListenerNews;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
-use crate::streams::LocalPartition;
+use crate::streams::{ListenerNews, LocalPartition};
 
 /// A partition that this broker leads and that stores messages published on its subject. It counts for one
 /// leadership.
@@ -93,17 +92,17 @@ impl Listeners {
     }
 }
 
-impl Broker {
+impl PublishCalls<'_> {
     /// Whether this broker knows a stream of this name, so that messages published here reach it.
-    pub fn knows_stream(&self, name: &str) -> bool {
+    pub fn knows_stream(self, name: &str) -> bool {
         self.node.replicas.streams.get(name).is_some()
     }
 
     /// Follows which partitions listen on this broker.
-    pub fn listeners(&self) -> Listeners {
+    pub fn listeners(self) -> Listeners {
         let all = self.node.replicas.streams.all().iter().map(|stream| stream.id).collect();
         self.node.replicas.listener_news.begin(all);
-        Listeners { news: Arc::clone(&self.node.replicas.listener_news), node: Arc::downgrade(&self.node) }
+        Listeners { news: Arc::clone(&self.node.replicas.listener_news), node: Arc::downgrade(self.node) }
     }
 }
 

@@ -8,11 +8,11 @@ use liftbridge_metadata_raft::{ClusterState, Command, OWNERS_LEVEL, OpenProducer
 use liftbridge_partition::{AgreedProducers, ProducersQuery, ProducersReport, PublishError};
 use liftbridge_types::{ProducerEpoch, ProducerId, ProducerName, StreamName};
 
-use crate::broker::Broker;
+use crate::broker::PublishCalls;
 use crate::errors::{DescribeProducersError, OpenProducerError};
 use crate::node::Node;
 use crate::publish::producer_ids::{Naming, new_id};
-use crate::shared_tables::SharedTable;
+use liftbridge_keeper::SharedTable;
 
 pub(crate) const PRODUCER_NAMES: SharedTable = SharedTable {
     label: "producer_names",
@@ -46,19 +46,19 @@ impl Node {
     }
 }
 
-impl Broker {
+impl PublishCalls<'_> {
     /// The id for a producer without a name. Its epoch is 0.
     ///
     /// The id says whose it is, so it needs no write.
     ///
     /// # Errors
     /// When some server is too old.
-    pub fn new_producer(&self, request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
+    pub fn new_producer(self, request: &Authorized<()>) -> Result<ProducerId, OpenProducerError> {
         self.new_producer_id(request.owner(), Naming::Unnamed)
     }
 
-    fn new_producer_id(&self, owner: Option<&Owner>, naming: Naming) -> Result<ProducerId, OpenProducerError> {
-        self.check_producers_level()?;
+    fn new_producer_id(self, owner: Option<&Owner>, naming: Naming) -> Result<ProducerId, OpenProducerError> {
+        self.broker.check_producers_level()?;
         // An id that names its user would promise a protection that older servers do not give.
         Ok(match self.has_owners() {
             true => new_id(owner.and_then(Owner::user_name), naming),
@@ -66,7 +66,7 @@ impl Broker {
         })
     }
 
-    fn has_owners(&self) -> bool {
+    fn has_owners(self) -> bool {
         self.node.member.metadata.state().feature_level() >= OWNERS_LEVEL
     }
 
@@ -75,7 +75,7 @@ impl Broker {
     /// # Errors
     /// See [`OpenProducerError`].
     pub async fn open_producer(
-        &self,
+        self,
         request: &Authorized<()>,
         name: ProducerName,
     ) -> Result<(ProducerId, ProducerEpoch), OpenProducerError> {
@@ -83,7 +83,7 @@ impl Broker {
         let owner = request.owner().and_then(Owner::user_name).unwrap_or_default().to_owned();
         let address = request.owner().filter(|_| owner.is_empty() && self.has_owners()).cloned();
         let command = Command::OpenProducer(OpenProducer { name: name.clone(), owner, address, fresh_id, at });
-        self.reach(command).await.map_err(|error| {
+        self.broker.reach(command).await.map_err(|error| {
             error.translate(OpenProducerError::Metadata, |rejection| match rejection {
                 Rejection::ProducerOfAnother { .. } => Some(OpenProducerError::OfAnother(rejection.clone())),
                 Rejection::TooManyProducerNames { .. } | Rejection::ProducerNamesShare { .. } => {
@@ -99,7 +99,7 @@ impl Broker {
     }
 
     /// The first stream whose name `is_wanted` accepts.
-    pub fn find_stream(&self, is_wanted: impl Fn(&str) -> bool) -> Option<StreamName> {
+    pub fn find_stream(self, is_wanted: impl Fn(&str) -> bool) -> Option<StreamName> {
         let streams = self.node.replicas.streams.all();
         streams.iter().map(|stream| &stream.name).find(|name| is_wanted(name.as_str())).cloned()
     }
@@ -109,7 +109,7 @@ impl Broker {
     /// # Errors
     /// See [`DescribeProducersError`].
     pub async fn describe_producers(
-        &self,
+        self,
         _request: &Authorized<()>,
         (stream, partition): (&str, i32),
         query: ProducersQuery,
@@ -122,7 +122,11 @@ impl Broker {
         })?;
         // A producer asks for its own last sequence before it publishes, which would resume the partition anyway.
         if matches!(query, ProducersQuery::One(_)) && target.partition.leading_replica().is_some() {
-            self.resume(&target.stream, target.id).await.map_err(|_| DescribeProducersError::Paused)?;
+            self.broker
+                .streams()
+                .resume(&target.stream, target.id)
+                .await
+                .map_err(|_| DescribeProducersError::Paused)?;
         }
         let replica = target.partition.leading_replica().ok_or(DescribeProducersError::NotLeader)?;
         if replica.is_paused() {

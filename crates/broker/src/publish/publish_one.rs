@@ -10,44 +10,35 @@ use liftbridge_metadata_raft::Rejection;
 use liftbridge_partition::{
     AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply, Writer,
 };
-use liftbridge_types::{AckPolicy, PartitionId, Subject};
+use liftbridge_types::{PartitionId, Subject};
 use tokio::time::Instant;
 
-use crate::broker::Broker;
+use crate::audience::{AckInbox, Announced};
+use crate::broker::PublishCalls;
 use crate::errors::NotAgreed;
-use crate::publish::ack_inbox::AckInbox;
-use crate::publish::audience::Announced;
 use crate::publish::burst::Burst;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
-use crate::streams::{LocalPartition, LocalStream, Purpose};
+use crate::streams::{LocalPartition, LocalStream, Purpose, Target};
 
 /// The expected offset of a message published to a subject, for streams with optimistic concurrency control. The
 /// API has no field for it there, and a missing number reads as 0.
 const EXPECTED_OFFSET_OF_SUBJECT: i64 = 0;
 
-/// How long a forwarded message waits for this server to learn the metadata that the forwarding server already has.
-pub(crate) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
-
 /// How long a publisher can wait at most for an answer that never comes, whatever deadline the client sets.
 const PATIENCE_MAX: Duration = Duration::from_hours(1);
 
-impl Broker {
+impl PublishCalls<'_> {
     /// Hands a message to its partition, and resumes the partition if it is paused. Waits only while admission has
     /// no room. The outcome goes to `reply`, refusals included.
-    pub async fn publish(&self, request: Authorized<Publish>, reply: PublishReply) {
+    pub async fn publish(self, request: Authorized<Publish>, reply: PublishReply) {
         self.publish_with_acks(request, reply, None).await;
-    }
-
-    /// The most bytes of one message.
-    pub fn message_bytes_max(&self) -> usize {
-        self.node.replicas.host.message_bytes_max()
     }
 
     /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
     /// inbox.
-    pub async fn publish_with_acks(&self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
+    pub async fn publish_with_acks(self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
         if let Some(sent) = SentStamp::of(&request)
             && let Err(refusal) = self.node.await_stamp(sent).await
         {
@@ -61,7 +52,7 @@ impl Broker {
         if let Err(refusal) = target.admits(Writer::Client, request.ack_policy) {
             return reply.answer(Err(refusal));
         }
-        self.resume_all(&target.stream).await;
+        self.broker.streams().resume_all(&target.stream).await;
         let acks = inbox.and_then(|inbox| self.acks_to(inbox));
         let reply = match &acks {
             Some(acks) => acks.beside(reply, target.partition.route()),
@@ -75,7 +66,7 @@ impl Broker {
             }
             None => reply,
         };
-        Burst::of(owner.as_ref(), request, reply).hand_over(self, &target.partition, None).await;
+        Burst::of(owner.as_ref(), request, reply).hand_over(self.broker, &target.partition, None).await;
     }
 
     /// Publishes a message that another server forwards. This server does not forward it again. The other server
@@ -83,7 +74,7 @@ impl Broker {
     /// The caller waits for each message before it passes the next one of the same partition, so that none
     /// overtakes a waiting one. All of them share one `end`.
     pub(crate) async fn publish_here(
-        &self,
+        self,
         request: Publish,
         reply: PublishReply,
         permit: AdmissionPermit,
@@ -141,7 +132,7 @@ impl Broker {
     /// If there is no such partition, this waits with `reply` unanswered for `patience`, but for an hour at most,
     /// and then drops it. If the caller drops the future, `reply` is dropped at once.
     pub async fn publish_to_subject(
-        &self,
+        self,
         request: Authorized<PublishToSubject>,
         reply: SubjectReply,
         patience: Option<Duration>,
@@ -174,7 +165,7 @@ impl Broker {
     /// Hands a message that was published on `subject` to each of these partitions. `replies` has one reply for
     /// each partition, in the same order.
     pub(crate) async fn publish_on(
-        &self,
+        self,
         owner: Option<&Owner>,
         subject: &Subject,
         partitions: &[Arc<LocalPartition>],
@@ -186,7 +177,7 @@ impl Broker {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
             let mut burst = Burst::of(owner, request, reply);
-            burst.admit(self, partition, None).await;
+            burst.admit(self.broker, partition, None).await;
             if burst.is_held() {
                 holding.push(Arc::clone(partition));
             }
@@ -198,7 +189,7 @@ impl Broker {
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether
     /// a partition exists, or which others listen on its subject. Until then every request is refused.
-    pub(crate) fn asked_target(&self, stream: &str, partition: i32) -> Result<Target, PublishError> {
+    pub(crate) fn asked_target(self, stream: &str, partition: i32) -> Result<Target, PublishError> {
         if self.node.member.has_opened() {
             self.target(stream, partition)
         } else {
@@ -207,7 +198,7 @@ impl Broker {
     }
 
     /// Like [`asked_target`](Self::asked_target), but waits a moment for a stream that is not known here yet.
-    pub(crate) async fn awaited_target(&self, stream: &str, partition: i32) -> Result<Target, PublishError> {
+    pub(crate) async fn awaited_target(self, stream: &str, partition: i32) -> Result<Target, PublishError> {
         match self.asked_target(stream, partition) {
             Err(PublishError::StreamNotFound { .. }) => {}
             found => return found,
@@ -217,7 +208,7 @@ impl Broker {
     }
 
     /// The partition that a request names, whatever its state.
-    pub(crate) fn target(&self, name: &str, number: i32) -> Result<Target, PublishError> {
+    pub(crate) fn target(self, name: &str, number: i32) -> Result<Target, PublishError> {
         if name.is_empty() {
             return Err(PublishError::NoStream);
         }
@@ -234,12 +225,12 @@ impl Broker {
 
     /// Resumes a partition that was paused while a publish was on its way to it. The partition holds the message
     /// until then.
-    pub(crate) async fn resume_for_held(&self, partition: Arc<LocalPartition>) {
-        let broker = self.clone();
+    pub(crate) async fn resume_for_held(self, partition: Arc<LocalPartition>) {
+        let broker = self.broker.clone();
         // A task, because the partition has the message: it must be stored or refused even if the publisher stops
         // waiting.
         let resuming = tokio::spawn(async move {
-            if let Err(refusal) = broker.resume_again(&partition).await
+            if let Err(refusal) = broker.publishing().resume_again(&partition).await
                 && let Some(replica) = partition.replica()
             {
                 replica.refuse_held(&refusal);
@@ -249,13 +240,13 @@ impl Broker {
         let _ = resuming.await;
     }
 
-    async fn resume_again(&self, partition: &Arc<LocalPartition>) -> Result<(), PublishError> {
+    async fn resume_again(self, partition: &Arc<LocalPartition>) -> Result<(), PublishError> {
         let route = partition.route();
         let stream = self.node.replicas.streams.get(route.stream.as_str());
         let is_its_own = |stream: &Arc<LocalStream>| stream.partition(route.partition) == Some(partition);
         match stream.filter(is_its_own) {
             Some(stream) => {
-                let resumed = self.resume(&stream, route.partition).await;
+                let resumed = self.broker.streams().resume(&stream, route.partition).await;
                 resumed.map_err(|error| resume_refused(error, &stream, route.partition.to_wire()))
             }
             None => Err(PublishError::StreamNotFound { stream: route.stream.as_str().to_owned() }),
@@ -264,7 +255,7 @@ impl Broker {
 
     /// Holds back an answer that never comes, until the publisher stops waiting or the server stops. This runs in
     /// the publisher's own future. A task would outlive a publisher that disconnects.
-    async fn keep_unanswered(&self, reply: SubjectReply, patience: Option<Duration>) {
+    async fn keep_unanswered(self, reply: SubjectReply, patience: Option<Duration>) {
         if let Some(patience) = patience {
             let stopped = tokio::time::timeout(patience.min(PATIENCE_MAX), self.node.member.lifecycle.stopping()).await;
             if stopped.is_ok() {
@@ -272,29 +263,6 @@ impl Broker {
             }
         }
         drop(reply);
-    }
-}
-
-/// The partition that a message goes to, with its stream.
-#[derive(Clone, Debug)]
-pub(crate) struct Target {
-    pub(crate) stream: Arc<LocalStream>,
-    pub(crate) id: PartitionId,
-    pub(crate) partition: Arc<LocalPartition>,
-}
-
-impl Target {
-    /// Refuses a message that the partition cannot store in its present state.
-    pub(crate) fn admits(&self, writer: Writer, ack_policy: AckPolicy) -> Result<(), PublishError> {
-        if self.partition.is_readonly() {
-            return Err(PublishError::Readonly { partition: self.id });
-        }
-        self.stream.policy.admits(writer, ack_policy, self.id)
-    }
-
-    /// Whether a message is for this stream and partition.
-    pub(crate) fn is_of(&self, request: &Publish) -> bool {
-        self.id.to_wire() == request.partition && self.stream.name.as_str() == &*request.stream
     }
 }
 

@@ -12,10 +12,9 @@ use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
 use crate::publish::burst::Burst;
-use crate::publish::publish_one::Target;
 use crate::publish::relay::Others;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
-use crate::streams::Purpose;
+use crate::streams::{Purpose, Target};
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused
 /// partition. It runs as a task of its own, even if this future is not polled, so that the next permit for
@@ -44,7 +43,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Hands over the publishes of one client. The result is the same as with one [`Broker::publish`] for each, but
+/// Hands over the publishes of one client. The result is the same as with one `PublishCalls::publish` for each, but
 /// this is cheaper for many messages in a row.
 ///
 /// Messages stay here until [`Publisher::hand_over`]. Call it as soon as no more messages are at hand. A caller
@@ -112,7 +111,7 @@ impl Publisher {
         self.burst.belongs_to(request.owner());
         let request = with_owner(request);
         if self.others.audience && request.stamp.is_some() {
-            reply = self.broker.announce_with_ack(target, &request, reply);
+            reply = self.broker.publishing().announce_with_ack(target, &request, reply);
         } else if self.others.audience {
             self.broker.node.announce(target.partition.subject(), &request);
         }
@@ -121,7 +120,7 @@ impl Publisher {
     }
 
     fn target_of(&self, request: &Publish) -> Result<Target, PublishError> {
-        self.broker.asked_target(&request.stream, request.partition)
+        self.broker.publishing().asked_target(&request.stream, request.partition)
     }
 
     /// Hands over the messages taken in. For the next message the partition is looked up again.
@@ -146,7 +145,7 @@ impl Publisher {
             if let Some(before) = before {
                 before.await;
             }
-            broker.publish(request, reply).await;
+            broker.publishing().publish(request, reply).await;
         })
     }
 }

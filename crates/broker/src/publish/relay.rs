@@ -7,17 +7,13 @@
 use std::sync::{Arc, Once};
 
 use liftbridge_partition::{Publish, PublishReply};
-use liftbridge_types::{
-    AckPolicy, BrokerId, Header, MESSAGE_ID_HEADER, Message, Stamp, StreamName, Subject, message_id,
-};
+use liftbridge_types::{AckPolicy, Header, MESSAGE_ID_HEADER, Message, Stamp, Subject, message_id};
 
-use crate::broker::Broker;
+use crate::audience::{AckInbox, Announced, Audience, InboxAcks};
+use crate::broker::PublishCalls;
 use crate::node::Node;
-use crate::publish::ack_inbox::{AckInbox, InboxAcks};
-use crate::publish::audience::{Announced, Audience};
-use crate::publish::publish_one::Target;
 use crate::requests::SubjectMessage;
-use crate::streams::{LocalPartition, Served};
+use crate::streams::{LocalPartition, Served, Target};
 
 /// Which receivers besides its partition get a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,16 +31,16 @@ impl Others {
     }
 }
 
-impl Broker {
+impl PublishCalls<'_> {
     /// Attaches these subscribers: from now on they get published messages, too. If an audience is already
     /// attached, it stays and the new one is ignored.
-    pub fn attach(&self, audience: Arc<dyn Audience>) {
+    pub fn attach(self, audience: Arc<dyn Audience>) {
         self.node.audience.get_or_init(|| audience);
     }
 
     /// The sender of acknowledgements for this inbox. `None` if no audience is attached, because only an audience
     /// can reach an inbox. The first time that happens, the log says which setting to change.
-    pub fn acks_to(&self, inbox: AckInbox) -> Option<InboxAcks> {
+    pub fn acks_to(self, inbox: AckInbox) -> Option<InboxAcks> {
         static TOLD: Once = Once::new();
         let audience = self.node.audience.get().cloned();
         if audience.is_none() {
@@ -62,7 +58,7 @@ impl Broker {
     /// Hands a message of this partition to all other receivers on the subject. With
     /// `acks`, the outcomes of the other partitions go to an inbox. Returns whether partitions of other streams got
     /// the message.
-    pub(crate) async fn relay(&self, target: &Target, request: &Publish, acks: Option<&InboxAcks>) -> bool {
+    pub(crate) async fn relay(self, target: &Target, request: &Publish, acks: Option<&InboxAcks>) -> bool {
         let others = self.node.others(target);
         if others.audience {
             self.node.announce(target.partition.subject(), request);
@@ -89,16 +85,6 @@ impl Broker {
         let replies = reached.iter().map(reply_of).collect();
         self.publish_on(None, subject, &reached, message, replies).await;
         !reached.is_empty()
-    }
-
-    /// Waits until messages published outside the cluster reach a new stream.
-    pub(crate) async fn await_audience(&self, stream: &StreamName) {
-        let Some(audience) = self.node.audience.get() else { return };
-        let Some(here) = self.node.replicas.streams.get(stream.as_str()) else { return };
-        let mut leaders: Vec<BrokerId> = here.partitions.iter().filter_map(|partition| partition.leader()).collect();
-        leaders.sort();
-        leaders.dedup();
-        audience.reaches(stream, leaders).await;
     }
 }
 

@@ -7,9 +7,9 @@ use liftbridge_partition::PublishError;
 use liftbridge_types::ProducerEpoch;
 use tokio::time::{Instant, timeout_at};
 
+use crate::cluster::CATCHING_UP_PATIENCE;
 use crate::node::Node;
 use crate::publish::producer_ids::{Naming, is_of_another, naming_of};
-use crate::publish::publish_one::CATCHING_UP_PATIENCE;
 use crate::publish::sent_stamp::SentStamp;
 
 impl Node {

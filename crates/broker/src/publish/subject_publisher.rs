@@ -19,7 +19,7 @@ use crate::streams::{LocalPartition, Subjects};
 /// again.
 const ROUTES_MAX: usize = 4096;
 
-/// Hands over messages published on subjects, as [`Broker::publish_to_subject`] does, but cheaper for many messages
+/// Hands over messages published on subjects, as `PublishCalls::publish_to_subject` does, but cheaper for many messages
 /// in a row.
 ///
 /// Messages stay here until [`SubjectPublisher::hand_over`]. Call it as soon as no more messages are at hand. A

@@ -7,7 +7,7 @@ use liftbridge_partition::{Acked, PartitionRoute, PublishError, PublishOutcome, 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::publish::ack_inbox::InboxAcks;
+use crate::audience::InboxAcks;
 
 /// The outcome of a message that was published on a subject.
 pub type SubjectOutcome = Result<Acked, SubjectRefusal>;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_partition::{GoOn, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes};
 
-use super::fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
-use crate::broker::Broker;
+use crate::broker::ReadCalls;
 use crate::peers::calls::ForLeader;
 use crate::requests::Subscribe;
+use crate::requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 
 /// A read ends once it has this many bytes, or this many records.
 const BYTES_TARGET: usize = 256 * 1024;
@@ -22,18 +22,18 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long the leader may take to answer, in addition to the wait.
 const PATIENCE: Duration = Duration::from_secs(7);
 
-impl Broker {
+impl ReadCalls<'_> {
     /// The outline of a stream.
     ///
     /// # Errors
     /// When there is no such stream, or this server cannot know that yet.
-    pub async fn outline(&self, _request: &Authorized<()>, name: &str) -> Result<StreamOutline, FetchError> {
-        let stream = match self.awaited_target(name, 0).await {
+    pub async fn outline(self, _request: &Authorized<()>, name: &str) -> Result<StreamOutline, FetchError> {
+        let stream = match self.broker.publishing().awaited_target(name, 0).await {
             Ok(target) => target.stream,
             Err(PublishError::NoStream | PublishError::StreamNotFound { .. }) => return Err(FetchError::NotFound),
             Err(refusal) => return Err(FetchError::unavailable(&refusal)),
         };
-        let agreed = self.agreed(name).filter(|agreed| agreed.id == stream.id).ok_or(FetchError::NotFound)?;
+        let agreed = self.broker.agreed(name).filter(|agreed| agreed.id == stream.id).ok_or(FetchError::NotFound)?;
         let window = agreed.overrides.duplicate_window.unwrap_or(self.node.replicas.stream_defaults.duplicate_window);
         Ok(StreamOutline {
             name: stream.name.clone(),
@@ -47,17 +47,17 @@ impl Broker {
                 .map(|(number, _)| number)
                 .collect(),
             expects_offsets: stream.policy.expects_offsets(),
-            compares_ids: !window.is_zero() && self.check_producers_level().is_ok(),
+            compares_ids: !window.is_zero() && self.broker.check_producers_level().is_ok(),
         })
     }
 
     /// Whether the stream of this outline still exists, as far as this server knows.
-    pub fn has_stream(&self, outline: &StreamOutline) -> bool {
-        self.agreed(outline.name.as_str()).is_some_and(|stream| stream.id == outline.id)
+    pub fn has_stream(self, outline: &StreamOutline) -> bool {
+        self.broker.agreed(outline.name.as_str()).is_some_and(|stream| stream.id == outline.id)
     }
 
     /// Whether the stream of this outline has got more partitions since.
-    pub fn has_grown(&self, outline: &StreamOutline) -> bool {
+    pub fn has_grown(self, outline: &StreamOutline) -> bool {
         let stream = self.node.replicas.streams.get_by_id(outline.id);
         stream.is_some_and(|stream| stream.partitions.len() > outline.partition_count as usize)
     }
@@ -66,7 +66,7 @@ impl Broker {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub async fn fetch(&self, request: Authorized<Fetch>) -> Result<Fetched, FetchError> {
+    pub async fn fetch(self, request: Authorized<Fetch>) -> Result<Fetched, FetchError> {
         let (owner, fetch) = request.into_parts();
         let member = &self.node.member;
         if !member.lifecycle.is_running() {
@@ -85,7 +85,7 @@ impl Broker {
 
     /// Reads a partition that is led here. It never answers `NotFound`: this server may not have heard of the stream
     /// yet, and the caller learns of a deletion from its own metadata.
-    pub(crate) async fn fetch_here(&self, owner: Option<&Owner>, fetch: Fetch) -> Result<Fetched, FetchError> {
+    pub(crate) async fn fetch_here(self, owner: Option<&Owner>, fetch: Fetch) -> Result<Fetched, FetchError> {
         let Fetch { stream, stream_id, partition, start, goal } = fetch;
         let subscribe = Subscribe {
             stream: stream.as_str().to_owned(),

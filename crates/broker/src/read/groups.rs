@@ -2,18 +2,12 @@
 //! that does not answer. This module checks the requests and answers for the coordinator. The metadata state
 //! machine assigns the partitions to the members.
 
-mod coordinator;
 mod errors;
-mod liveness;
-mod memberships;
-mod readers;
 mod reading;
-mod requests;
 mod silent_members;
 mod unread;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft as metadata;
@@ -22,23 +16,19 @@ use liftbridge_partition::MetadataUnavailable;
 use liftbridge_types::{GroupEpoch, GroupId, StreamName};
 
 use crate::broker::GroupCalls;
+use crate::cluster::CATCHING_UP_PATIENCE;
 use crate::config::GroupTimeouts;
 use crate::node::Node;
 
-pub use coordinator::Coordinator;
-pub use errors::{FetchAssignmentsError, JoinGroupError, LeaveGroupError, ReportCoordinatorError};
-pub(crate) use memberships::{MEMBERS, Memberships};
-pub(crate) use readers::lost;
-pub use readers::{GroupReaders, ReaderPlace};
-pub use requests::{
-    FetchAssignments, GroupAssignment, GroupDescription, GroupMemberDescription, JoinGroup, LeaveGroup,
+use liftbridge_groups::members::{
+    FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, JoinGroup, LeaveGroup, MEMBERS,
     ReportCoordinator,
 };
+use liftbridge_groups::view::MemberView;
+
+pub use errors::{JoinGroupError, LeaveGroupError, ReportCoordinatorError};
 pub(crate) use silent_members::put_out_the_silent;
 pub(crate) use unread::tell_of_the_unread;
-
-/// How long a coordinator waits for the metadata that a member already knows.
-const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
 
 impl GroupCalls<'_> {
     /// How long members and their coordinator wait for each other.
@@ -199,19 +189,10 @@ impl GroupCalls<'_> {
     }
 
     /// A group and its members in order of their ids; `None` if there is no group with this id.
-    pub fn describe_members(
-        self,
-        _request: &Authorized<()>,
-        id: &str,
-    ) -> Option<(GroupDescription, Vec<GroupMemberDescription>)> {
+    pub fn describe_members(self, _request: &Authorized<()>, id: &str) -> Option<(GroupDescription, Vec<MemberView>)> {
         // Clone the group first, so that the state is not borrowed while the members are described.
         let group = self.node.member.metadata.state().groups().get(id).cloned()?;
-        let members = group.members.iter().map(|(id, member)| GroupMemberDescription {
-            id: id.clone(),
-            streams: member.streams.iter().cloned().collect(),
-            partitions: group.assignment.of(id).map(|(stream, read)| (stream.clone(), read)).collect(),
-        });
-        Some((describe(&group), members.collect()))
+        Some((describe(&group), MemberView::all_of(&group)))
     }
 }
 

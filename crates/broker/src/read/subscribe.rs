@@ -4,24 +4,24 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_partition::{MetadataUnavailable, StartPosition, SubscribeError};
 use liftbridge_types::PartitionId;
 
-use crate::broker::Broker;
+use crate::broker::ReadCalls;
 use crate::errors::NotAgreed;
 use crate::read::subscription::{GroupReading, Subscription};
 use crate::requests::Subscribe;
 use crate::streams::Purpose;
 
-impl Broker {
+impl ReadCalls<'_> {
     /// Begins a subscription.
     ///
     /// # Errors
     /// See [`SubscribeError`].
-    pub async fn subscribe(&self, request: Authorized<Subscribe>) -> Result<Subscription, SubscribeError> {
+    pub async fn subscribe(self, request: Authorized<Subscribe>) -> Result<Subscription, SubscribeError> {
         let (owner, request) = request.into_parts();
         self.subscribe_for(owner.as_ref(), request).await
     }
 
     pub(crate) async fn subscribe_for(
-        &self,
+        self,
         owner: Option<&Owner>,
         Subscribe { stream, partition, start, stop, reverse, resume, read_isr_replica, group }: Subscribe,
     ) -> Result<Subscription, SubscribeError> {
@@ -41,10 +41,10 @@ impl Broker {
         let replica = replica.ok_or(SubscribeError::NotLeader)?;
         let pauses_itself = stream.settings.auto_pause_time.is_some();
         if let Some(reader) = &group {
-            self.groups().check_assigned(reader, (&stream, id)).await?;
+            self.broker.groups().check_assigned(reader, (&stream, id)).await?;
         }
         if resume {
-            self.resume_all(&stream).await;
+            self.broker.streams().resume_all(&stream).await;
         }
         if replica.is_pausing() {
             // Existing clients do not ask to resume. For a consumer group the partition is resumed all the same if
@@ -52,7 +52,7 @@ impl Broker {
             if !(resume || group.is_some() && self.node.replicas.has_paused_itself(stream.name.as_str(), id)) {
                 return Err(SubscribeError::Paused);
             }
-            self.resume(&stream, id).await.map_err(resume_refused)?;
+            self.broker.streams().resume(&stream, id).await.map_err(resume_refused)?;
         }
         let Some(reader) = group else {
             return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse).await?));
@@ -60,7 +60,7 @@ impl Broker {
         let (start, moved_to) = match reverse {
             true => (start, None),
             false => {
-                let beginning = self.groups().begin_reading(&reader, (&stream, id), replica, start, owner);
+                let beginning = self.broker.groups().begin_reading(&reader, (&stream, id), replica, start, owner);
                 let (next, moved_to) = beginning.await?;
                 (StartPosition::Offset(i64::try_from(next.get()).unwrap_or(i64::MAX)), moved_to)
             }

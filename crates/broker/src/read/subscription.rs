@@ -5,7 +5,7 @@ use std::sync::Arc;
 use liftbridge_partition::{BatchDelivery, Delivery, PartitionRoute, SubscriptionEnd};
 use liftbridge_types::Offset;
 
-use crate::read::groups::{ReaderPlace, lost};
+use crate::group_state::{ReaderPlace, lost};
 
 /// A running subscription. Drop it to end it.
 #[derive(Debug)]

@@ -5,6 +5,8 @@ use std::time::Duration;
 use liftbridge_metadata_raft::{CreateStream, ReplicaCount};
 use liftbridge_types::{KAFKA_GROUPS, SettingOverrides, StreamName, Subject, Timestamp};
 
+use crate::cluster::ClusterMember;
+
 /// A stream of the servers, as it is created. Changing a row changes no stream that exists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InternalStream {
@@ -94,6 +96,18 @@ impl Keeps {
                 ..within(Duration::ZERO, 0)
             },
         }
+    }
+}
+
+impl ClusterMember {
+    /// Whether a stream belongs to the servers, or will when they create it.
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        is_reserved(name) && (!was_free(name) || self.is_stream_own(name) != Some(false))
+    }
+
+    /// `None` if there is no such stream.
+    pub(crate) fn is_stream_own(&self, name: &str) -> Option<bool> {
+        self.metadata.state().streams().get(name).map(|stream| matches!(stream.replicas, ReplicaCount::UpTo(_)))
     }
 }
 

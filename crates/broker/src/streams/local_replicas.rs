@@ -15,9 +15,10 @@ use crate::archive_access::{ArchiveAccess, ColdReads};
 use crate::cluster::ClusterMember;
 use crate::config::BrokerConfig;
 use crate::directories;
-use crate::follow::{in_sync_limit, in_sync_minimum};
-use crate::publish::ListenerNews;
-use crate::streams::{Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects};
+use crate::streams::{
+    Attachment, ListenerNews, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects,
+    in_sync_limit, in_sync_minimum,
+};
 
 /// How long a request waits for a stream that this server does not know. This is longer than news takes from one
 /// server to another. It is short enough for a client that misspelled a name.

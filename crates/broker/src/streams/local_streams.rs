@@ -14,7 +14,7 @@ use liftbridge_types::{BrokerId, LeaderEpoch, PartitionId, StreamId, StreamName,
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
 
-use crate::publish::Forwarding;
+use crate::streams::Forwarding;
 use crate::streams::resume_flag::ResumeAll;
 
 /// How long a reader waits until a new leader is certain, before it is told to ask again.

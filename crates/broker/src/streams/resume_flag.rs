@@ -28,7 +28,7 @@ impl ResumeAll {
     }
 
     /// Clears the flag. Returns whether it was set: then the caller has to resume the partitions.
-    pub(super) fn take(&self) -> bool {
+    pub(crate) fn take(&self) -> bool {
         self.0.swap(false, Ordering::AcqRel)
     }
 }

@@ -41,7 +41,7 @@ impl Shared {
         let key =
             TokenKey { server: broker.id().as_str().into(), key, lifetime: self.config.token_lifetime, until: None };
         let change = AccessChange::PutTokenKey { key, decoy_key: DecoyKey(rand::random()), at: now() };
-        let registered = broker.change_access(Authorized::internal(change)).await;
+        let registered = broker.access().change_access(Authorized::internal(change)).await;
         registered
             .map(drop)
             .map_err(|error| Refusal::Unavailable(format!("this server cannot give tokens yet: {error}")))

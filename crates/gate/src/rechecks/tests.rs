@@ -72,7 +72,7 @@ impl Scene {
             AccessChange::AddRules { rules, if_version: None },
             AccessChange::PutRole { name: "readers".into(), added, removed: Vec::new() },
         ] {
-            broker.change_access(Authorized::internal(change)).await.unwrap();
+            broker.access().change_access(Authorized::internal(change)).await.unwrap();
         }
         let login = visitor(&gate).log_in(&password()).await.unwrap();
         let token = Credentials::Token(visitor(&gate).token_for(&login).await.unwrap().text);

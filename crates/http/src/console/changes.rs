@@ -69,7 +69,7 @@ async fn create(call: &Call<'_>, NewStream { name, partitions, replicas }: NewSt
     // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
     // it is the whole cluster.
     let is_alone =
-        || call.ask(Action::FetchMetadata).is_ok_and(|question| broker.describe_brokers(&question).len() == 1);
+        || call.ask(Action::FetchMetadata).is_ok_and(|question| broker.admin().describe_brokers(&question).len() == 1);
     let mut count = replicas.unwrap_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT });
     loop {
         let create = CreateStream {
@@ -80,7 +80,7 @@ async fn create(call: &Call<'_>, NewStream { name, partitions, replicas }: NewSt
             replication_factor: ReplicationFactor::Count(count),
             overrides: SettingOverrides::default(),
         };
-        match caller.change(create, |it| broker.create_stream(it)).await? {
+        match caller.change(create, |it| broker.streams().create_stream(it)).await? {
             Err(CreateStreamError::TooManyReplicas { .. }) if replicas.is_none() && count > 1 => count -= 1,
             created => return created.map(drop).map_err(failed),
         }
@@ -94,14 +94,16 @@ async fn switch(
 ) -> Result<(), Refusal> {
     let partitions = Vec::new();
     match what {
-        "delete" => caller.change(DeleteStream { name }, |it| broker.delete_stream(it)).await?.map_err(failed),
+        "delete" => {
+            caller.change(DeleteStream { name }, |it| broker.streams().delete_stream(it)).await?.map_err(failed)
+        }
         "pause" => {
             let pause = PauseStream { name, partitions, resume_all: false };
-            caller.change(pause, |it| broker.pause_stream(it)).await?.map_err(failed)
+            caller.change(pause, |it| broker.streams().pause_stream(it)).await?.map_err(failed)
         }
         "readonly" => {
             let set = SetStreamReadonly { name, partitions, readonly: on };
-            caller.change(set, |it| broker.set_stream_readonly(it)).await?.map_err(failed)
+            caller.change(set, |it| broker.streams().set_stream_readonly(it)).await?.map_err(failed)
         }
         "maintenance" => {
             let set = SetMaintenance { server: name, is_on: on };
@@ -115,7 +117,7 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
     let (Call { console, broker, caller, .. }, name) = (call, call.text("stream"));
     // The right comes first, so that only a client that may publish makes the server hold a large body.
     let question = caller.ask(Need::on(Action::Publish, name))?;
-    let stream = broker.outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))?;
+    let stream = broker.reading().outline(&question, name).await.map_err(|error| Refusal::of_stream(name, &error))?;
     let written: Written = read(body, 2 * console.api.message_bytes_max + REQUEST_BYTES_MAX).await?;
     let bytes = |text: &String| STANDARD.decode(text).map(Bytes::from).map_err(failed);
     let header = |(name, value): &(String, String)| Ok(Header { name: name.clone().into(), value: bytes(value)? });
@@ -131,7 +133,7 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
     let (_waits, began, (reply, outcome)) =
         (console.api.lifetime.publishes.token(), Instant::now(), PublishReply::one());
     let stored = timeout(ACK_PATIENCE, async {
-        broker.publish(publish, reply).await;
+        broker.publishing().publish(publish, reply).await;
         outcome.await.unwrap_or(Err(PublishError::Closed))
     });
     let acked = stored

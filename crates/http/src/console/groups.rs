@@ -116,20 +116,27 @@ pub(super) async fn move_group(call: &Call<'_>, wanted: Move) -> Result<Value, R
         },
     };
     let question = caller.ask(Need::on(Action::Subscribe, &wanted.stream))?;
-    let stream =
-        broker.outline(&question, &wanted.stream).await.map_err(|error| Refusal::of_stream(&wanted.stream, &error))?;
+    let stream = broker
+        .reading()
+        .outline(&question, &wanted.stream)
+        .await
+        .map_err(|error| Refusal::of_stream(&wanted.stream, &error))?;
     if stream.partition_count > MOVED_PARTITIONS_MAX {
         return Err(failed("the stream has too many partitions for the console: use `liftbridge-admin groups seek`"));
     }
     // Finding a position resumes a partition, and a preview must change nothing.
-    if broker.describe_stream(&question, &wanted.stream).is_some_and(|it| it.partitions.iter().any(|it| it.paused)) {
+    if broker
+        .admin()
+        .describe_stream(&question, &wanted.stream)
+        .is_some_and(|it| it.partitions.iter().any(|it| it.paused))
+    {
         return Err(failed("the stream is paused: resume it by a search in its messages, and try again"));
     }
     let mut targets = BTreeMap::new();
     for partition in (0..stream.partition_count).filter_map(PartitionId::new) {
         let fetch =
             Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, goal: FetchGoal::Position };
-        targets.insert(partition, broker.fetch(caller.admit(fetch)?).await.map_err(failed)?.start);
+        targets.insert(partition, broker.reading().fetch(caller.admit(fetch)?).await.map_err(failed)?.start);
     }
     let before = match wanted.protocol.as_deref() {
         Some("kafka") => move_kafka_group(call, &wanted, &targets).await?,

@@ -39,7 +39,7 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
         *uses.entry(lag.stream.as_str()).or_default().lags.entry((&lag.group, lag.is_kafka)).or_default() +=
             lag.messages();
     }
-    let (all, find, unused) = (call.broker.describe_all_streams(&question), call.text("find"), Use::default());
+    let (all, find, unused) = (call.broker.admin().describe_all_streams(&question), call.text("find"), Use::default());
     // The servers' own streams would fill the top of the list.
     let is_wanted = |name: &str| is_found(name, find) && (!name.starts_with("__") || find.starts_with('_'));
     let wanted =
@@ -52,7 +52,7 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
         _ => {}
     }
     let row = |(stream, known): &(&StreamDescription, &Use<'_>)| {
-        let settings = call.broker.stream_settings(&question, stream.name.as_str()).unwrap_or_default();
+        let settings = call.broker.admin().stream_settings(&question, stream.name.as_str()).unwrap_or_default();
         let limits =
             [StreamSetting::RetentionMaxAge, StreamSetting::RetentionMaxBytes, StreamSetting::RetentionMaxMessages];
         let retention =
@@ -86,11 +86,16 @@ fn state(partition: &PartitionDescription) -> Option<&'static str> {
 pub(super) fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     let name = call.text("stream");
     let question = call.ask(Action::FetchMetadata)?;
-    let stream = call.broker.describe_stream(&question, name).filter(|_| call.caller.sees(Resource::stream(name)));
+    let stream =
+        call.broker.admin().describe_stream(&question, name).filter(|_| call.caller.sees(Resource::stream(name)));
     let stream = stream.ok_or_else(|| Refusal::new(Code::NotFound, format!("there is no stream {}", quoted(name))))?;
     let may = |action: &Action| call.caller.may(Need::on(*action, name));
-    let settings =
-        call.broker.stream_settings(&question, name).filter(|_| may(&Action::FetchMetadata)).unwrap_or_default();
+    let settings = call
+        .broker
+        .admin()
+        .stream_settings(&question, name)
+        .filter(|_| may(&Action::FetchMetadata))
+        .unwrap_or_default();
     let ids = |ids: &[BrokerId]| Vec::from_iter(ids.iter().map(BrokerId::to_string));
     let partition = |it: &PartitionDescription| {
         let leader = it.leader.as_ref().map(BrokerId::as_str);

@@ -217,7 +217,7 @@ impl Reader {
     /// Waits until an item is at hand.
     pub(crate) async fn wait(&mut self) -> Result<(), Refusal> {
         (&mut self.refused).now_or_never().map_or(Ok(()), Err)?;
-        if self.wants_all && self.source.caller.broker.has_grown(&self.source.stream) {
+        if self.wants_all && self.source.caller.broker.reading().has_grown(&self.source.stream) {
             return Err(Refusal::unavailable(
                 "the stream has more partitions now: connect again with the last position",
             ));

@@ -38,7 +38,7 @@ impl Source {
         let known = PartitionId::new(partition).ok_or_else(|| Refusal::no_partition(partition, *partition_count))?;
         let fetch =
             self.caller.gate.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
-        self.caller.broker.fetch(fetch).await.map_err(|error| match error {
+        self.caller.broker.reading().fetch(fetch).await.map_err(|error| match error {
             FetchError::NotFound => Refusal::deleted(),
             FetchError::Unavailable { reason } => {
                 Refusal::unavailable(format!("partition {partition} cannot be read: {reason}"))

@@ -189,7 +189,7 @@ async fn change(
     }
     let (changes, unset) = after.changes_since(&before);
     let request = AlterStream { name: name.to_owned(), changes, unset };
-    Failure::of_change(client.caller.change(request, |it| client.broker().alter_stream(it)).await)
+    Failure::of_change(client.caller.change(request, |it| client.broker().streams().alter_stream(it)).await)
 }
 
 pub(super) async fn list_resources(

@@ -97,7 +97,7 @@ async fn create(
         client.caller.confirm(&stream).map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
         broker.kafka().stream(&topic.name).map_or(Ok(()), |_| Err(CreateStreamError::Exists))?;
     } else {
-        Failure::of_change(client.caller.change(stream, |it| broker.create_stream(it)).await)?;
+        Failure::of_change(client.caller.change(stream, |it| broker.streams().create_stream(it)).await)?;
         for (partition, replicas) in (0..).zip(assignments) {
             assign(client, broker, (&topic.name, partition), replicas).await?;
         }
@@ -218,11 +218,11 @@ async fn grow(client: &Client, broker: &Broker, topic: &CreatePartitionsTopic, i
     if !assignments.is_empty() && assignments.len() != (present..topic.count).len() {
         return Err(Failure::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, "each new partition needs one assignment"));
     }
-    let request = broker.request_partitions(topic.name.clone(), topic.count.unsigned_abs());
+    let request = broker.streams().request_partitions(topic.name.clone(), topic.count.unsigned_abs());
     if is_trial {
         return client.caller.confirm(&request).map_err(|refusal| Failure::refused(Kind::Stream, &refusal));
     }
-    Failure::of_change(client.caller.change(request, |it| broker.add_partitions(it)).await)?;
+    Failure::of_change(client.caller.change(request, |it| broker.streams().add_partitions(it)).await)?;
     for (partition, replicas) in (present..).zip(assignments) {
         assign(client, broker, (&topic.name, partition), replicas).await?;
     }

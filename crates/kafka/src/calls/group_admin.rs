@@ -2,6 +2,7 @@
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_gate::Need;
+use liftbridge_groups::kafka::{Group, Phase};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::delete_groups::{self, DeletableGroupResult};
 use liftbridge_kafka_codec::messages::describe_groups::{self, DescribedGroup, DescribedGroupMember};
@@ -10,7 +11,6 @@ use liftbridge_kafka_codec::messages::list_groups::{self, ListedGroup};
 use super::acl_mapping::authorized_operations;
 use super::distinct;
 use super::group_members::admit_question;
-use crate::groups::{Group, Phase};
 use crate::session::Client;
 
 /// The only type of groups here. The other types have their own requests.
@@ -27,7 +27,7 @@ pub(super) async fn describe(
     for group_id in distinct(request.groups, String::clone) {
         let found = async {
             admit_question(client, &group_id)?;
-            client.context.coordinator.with(&group_id, |groups| groups.get(&group_id).map(described)).await
+            client.context.with_groups(&group_id, |groups| groups.get(&group_id).map(described)).await
         };
         let dead = || DescribedGroup { group_state: "Dead".to_owned(), ..DescribedGroup::default() };
         let group = match found.await {
@@ -71,7 +71,7 @@ pub(super) async fn list(client: &Client, request: list_groups::Request, _versio
     };
     let phases = Phase::ALL.map(|phase| passes(&request.states_filter, phase.name()).then_some(phase));
     let (is_type_wanted, mut groups) = (passes(&request.types_filter, GROUP_TYPE), Vec::new());
-    let listing = client.context.coordinator.visit_all(|group| {
+    let listing = client.context.visit_groups(|group| {
         let may_see = || client.caller.may(Need::on(Action::DescribeConsumerGroups, &group.id));
         if is_type_wanted && phases.contains(&Some(group.phase)) && may_see() {
             groups.push(ListedGroup {
@@ -93,7 +93,7 @@ pub(super) async fn delete(client: &Client, request: delete_groups::Request, _ve
     for group_id in distinct(request.groups_names, String::clone) {
         let deleting = async {
             client.ask(Action::LeaveConsumerGroup, &group_id)?;
-            client.context.coordinator.with(&group_id, |groups| groups.delete(&group_id)).await?
+            client.context.with_groups(&group_id, |groups| groups.delete(&group_id)).await?
         };
         let error_code = ErrorCode::of(&deleting.await);
         results.push(DeletableGroupResult { group_id, error_code, error_message: None });

@@ -1,8 +1,9 @@
 //! What the members of a group ask: `FindCoordinator`, `JoinGroup`, `SyncGroup`, `Heartbeat` and `LeaveGroup`.
 
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{GroupLogError, KAFKA_GROUP_BYTES_MAX, partition_of_kafka_group};
+use liftbridge_broker::{KAFKA_GROUP_BYTES_MAX, KafkaGroupsError, partition_of_kafka_group};
 use liftbridge_gate::Need;
+use liftbridge_groups::kafka::{Deferred, Joiner};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::find_coordinator::{self, Coordinator};
 use liftbridge_kafka_codec::messages::leave_group::{self, MemberIdentity, MemberResponse};
@@ -10,7 +11,6 @@ use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 
 use super::produce::NO_TRANSACTIONS;
 use crate::failure::Failure;
-use crate::groups::{Deferred, Joiner};
 use crate::session::Client;
 
 const GROUP_KEY: i8 = 0;
@@ -60,8 +60,8 @@ async fn coordinator_of(client: &Client, key: &str, key_type: i8, version: i16) 
         _ => return Err(Failure::new(ErrorCode::INVALID_REQUEST, "only groups have coordinators")),
     };
     let stream = client.broker().kafka().make_groups_stream().await.map_err(|error| match error {
-        GroupLogError::Taken => Failure::new(ErrorCode::POLICY_VIOLATION, error),
-        GroupLogError::Unavailable(_) => Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error),
+        KafkaGroupsError::Taken => Failure::new(ErrorCode::POLICY_VIOLATION, error),
+        _ => Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error),
     })?;
     let partition = stream.partitions.get(partition_of_kafka_group(key, &stream).unsigned_abs() as usize);
     let nodes = client.nodes();
@@ -80,11 +80,7 @@ pub(super) async fn join(
     let joiner = Joiner { version, client_id, host, unique: uuid_text(rand::random()), owner };
     let joining = async {
         admit_member(client, &request.group_id)?;
-        client
-            .context
-            .coordinator
-            .deferred(&request.group_id, |groups, ticket| groups.join(&request, &joiner, ticket))
-            .await
+        client.context.deferred(&request.group_id, |groups, ticket| groups.join(&request, &joiner, ticket)).await
     };
     match joining.await {
         Ok(Deferred::Join(response)) => response,
@@ -109,8 +105,8 @@ fn uuid_text(bits: u128) -> String {
 pub(super) async fn sync(client: &Client, request: sync_group::Request, _version: i16) -> sync_group::Response {
     let syncing = async {
         admit_member(client, &request.group_id)?;
-        let (coordinator, owner) = (&client.context.coordinator, Some(client.caller.owner()));
-        coordinator.deferred(&request.group_id, |groups, ticket| groups.sync(&request, owner, ticket)).await
+        let owner = Some(client.caller.owner());
+        client.context.deferred(&request.group_id, |groups, ticket| groups.sync(&request, owner, ticket)).await
     };
     let error_code = match syncing.await {
         Ok(Deferred::Sync(response)) => return response,
@@ -124,7 +120,7 @@ pub(super) async fn sync(client: &Client, request: sync_group::Request, _version
 pub(super) async fn heartbeat(client: &Client, request: heartbeat::Request, _version: i16) -> heartbeat::Response {
     let heard = async {
         admit_member(client, &request.group_id)?;
-        match client.context.coordinator.with(&request.group_id, |groups| groups.heartbeat(&request)).await {
+        match client.context.with_groups(&request.group_id, |groups| groups.heartbeat(&request)).await {
             // Java fails on that code here. No session ends while the groups are loaded.
             Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => Ok(()),
             heard => heard?,
@@ -140,7 +136,7 @@ pub(super) async fn leave(client: &Client, request: leave_group::Request, versio
     let leaving = async {
         admit_member(client, &group_id)?;
         let named = members.iter().map(|member| (member.member_id.as_str(), member.group_instance_id.as_deref()));
-        client.context.coordinator.with(&group_id, |groups| groups.leave(&group_id, named)).await
+        client.context.with_groups(&group_id, |groups| groups.leave(&group_id, named)).await
     };
     let codes = leaving.await;
     let of_only_member = codes.iter().flatten().next().filter(|_| version < MEMBERS_VERSION).copied();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::AgreedStream;
+use liftbridge_groups::kafka::{Committed, Committer, KeptOffset, METADATA_BYTES_MAX};
 use liftbridge_kafka_codec::messages::offset_commit::{self, OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use liftbridge_kafka_codec::messages::offset_delete::{self, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use liftbridge_kafka_codec::messages::offset_fetch::{
@@ -18,7 +19,6 @@ use liftbridge_types::PartitionId;
 
 use super::distinct;
 use super::group_members::{admit_member, admit_question};
-use crate::groups::{Committed, Committer, KeptOffset, METADATA_BYTES_MAX};
 use crate::session::Client;
 
 /// From this version on, `OffsetFetch` has a list of groups.
@@ -87,7 +87,7 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
         let (generation, instance_id) = (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
         let owner = Some(client.caller.owner());
         let committer = Committer { generation, member_id: &request.member_id, instance_id, owner };
-        let outcome = client.context.coordinator.with(group, |groups| groups.commit(group, committer, offsets)).await;
+        let outcome = client.context.with_groups(group, |groups| groups.commit(group, committer, offsets)).await;
         fill_in(
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
             outcome.flatten().map(|codes| by_entry.iter().filter_map(|index| codes.get(*index).copied()).collect()),
@@ -110,7 +110,7 @@ pub(super) async fn delete(client: &Client, request: offset_delete::Request, _ve
             }
             topics.push(OffsetDeleteResponseTopic { name: topic.name, partitions });
         }
-        client.context.coordinator.with(group, |groups| groups.delete_offsets(group, places)).await?
+        client.context.with_groups(group, |groups| groups.delete_offsets(group, places)).await?
     };
     match deleting.await {
         Ok(codes) => {
@@ -168,7 +168,7 @@ async fn offsets_of(
         false if client.sees(&topic.name) => Ok(client.broker().kafka().stream(&topic.name)),
         false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
     };
-    let reading = client.context.coordinator.with(group, |groups| {
+    let reading = client.context.with_groups(group, |groups| {
         let none = BTreeMap::new();
         let offsets = groups.get(group).map_or(&none, |group| &group.offsets);
         let answer = |mut topic: OffsetFetchRequestTopics| {

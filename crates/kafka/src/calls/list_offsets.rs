@@ -37,7 +37,7 @@ pub(super) fn led_under(
     (topic, partition): (&str, i32),
     known_epoch: i32,
 ) -> Result<LedPartition, ErrorCode> {
-    let led = client.broker().kafka().led(admitted, topic, partition).map_err(Failure::from)?;
+    let led = client.broker().reading().led(admitted, topic, partition).map_err(Failure::from)?;
     match (known_epoch.min(kafka_epoch(led.epoch)) >= 0).then(|| known_epoch.cmp(&kafka_epoch(led.epoch))) {
         Some(Ordering::Less) => Err(ErrorCode::FENCED_LEADER_EPOCH),
         Some(Ordering::Greater) => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),

@@ -118,8 +118,9 @@ async fn hand_over(
         return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
     }
     effort.begin(client, topic).await?;
-    let publisher =
-        until(effort.end, async { Ok(client.broker().append_batches(admitted).await?) }).await?.without_others();
+    let publisher = until(effort.end, async { Ok(client.broker().publishing().append_batches(admitted).await?) })
+        .await?
+        .without_others();
     let intake = Intake { policy: publisher.policy(), now: kafka_time(client.broker().kafka().now()), version };
     let Checked { batches, bytes } = until(effort.end, intake.check(client, records, effort)).await?;
     effort.wait_for_quota(client, topic, bytes).await?;
@@ -245,7 +246,7 @@ pub(super) async fn init_producer_id(
     let id = match request.transactional_id {
         Some(_) => Err(ErrorCode::INVALID_REQUEST),
         None => client.ask_as_any_client().map_err(ErrorCode::from).and_then(|admitted| {
-            client.broker().new_producer(&admitted).map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            client.broker().publishing().new_producer(&admitted).map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
         }),
     };
     let (producer_id, producer_epoch) = id.map_or((-1, -1), |id| (id.get().cast_signed(), 0));

@@ -43,7 +43,9 @@ pub(super) async fn delete_topics(
                 Some(name) => name.clone(),
                 None => name.insert(client.topic_by_id(topic_id)?.name.as_str().to_owned()).clone(),
             };
-            Failure::of_change(client.caller.change(DeleteStream { name }, |it| broker.delete_stream(it)).await)
+            Failure::of_change(
+                client.caller.change(DeleteStream { name }, |it| broker.streams().delete_stream(it)).await,
+            )
         };
         let (error_code, error_message) = Failure::fields(&deleting.await);
         responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
@@ -81,7 +83,7 @@ async fn trim(
 ) -> Result<Offset, Failure> {
     let admitted = client.ask(Action::TrimPartition, topic)?;
     let stream = client.topic(topic)?;
-    let status = broker.kafka().led(&admitted, topic, asked.partition_index)?.status();
+    let status = broker.reading().led(&admitted, topic, asked.partition_index)?.status();
     if is_only_compacted(&stream.overrides, broker.kafka().stream_defaults()) {
         return Err(ErrorCode::POLICY_VIOLATION.into());
     }

@@ -8,11 +8,15 @@ use super::*;
 use crate::opening::storage;
 use crate::testing::Busy;
 
-const NOW: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
 static NO_KEYS: KeySources = KeySources { variable: None, file: None, stored_as: None };
 
+/// The real time, because a log is also judged by the times of its files.
+fn now() -> Timestamp {
+    Timestamp::EPOCH.plus(std::time::UNIX_EPOCH.elapsed().unwrap())
+}
+
 fn messages(directory: &Path, selection: Selection) -> Messages<'_> {
-    OpenedLog::open(directory, &NO_KEYS).unwrap().messages(selection, NOW).unwrap()
+    OpenedLog::open(directory, &NO_KEYS).unwrap().messages(selection, now()).unwrap()
 }
 
 #[track_caller]
@@ -52,7 +56,7 @@ fn an_export_tells_that_the_oldest_file_is_gone() {
 fn a_time_means_what_it_does_to_a_subscription_after_a_clock_was_wrong() {
     let directory = tempfile::tempdir().unwrap();
     let (mut log, _) = CommitLog::open(storage(directory.path()).unwrap(), LogOptions::default()).unwrap();
-    let (now, hour) = (NOW, Duration::from_secs(3600));
+    let (now, hour) = (now(), Duration::from_secs(3600));
     // The clock was ten years ahead when the second message was stored, three hours ago.
     let times = [now.minus(hour * 4), now.plus(hour * 24 * 3650), now.minus(hour * 2), now.minus(hour)];
     for time in times {

@@ -209,7 +209,7 @@ mod tests {
     #[tokio::test]
     async fn messages_that_come_faster_than_they_are_stored_are_logged_in_one_line() {
         let broker = broker_with_orders(1).await;
-        let listeners = broker.listeners();
+        let listeners = broker.publishing().listeners();
         let stream = listeners.stream("orders").unwrap();
         let listener = Arc::new(listeners.of(stream).pop().unwrap());
         let mut arrivals = Arrivals::new(broker, Arc::new(Sent::default()), "c".into());

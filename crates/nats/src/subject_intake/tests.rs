@@ -61,7 +61,7 @@ async fn stored(broker: &Broker) -> Vec<Record> {
         read_isr_replica: false,
         group: None,
     };
-    let mut subscription = broker.subscribe(Authorized::internal(request)).await.unwrap();
+    let mut subscription = broker.reading().subscribe(Authorized::internal(request)).await.unwrap();
     let mut records = Vec::new();
     while let Ok(delivery) = subscription.next().await {
         records.extend(delivery);
@@ -155,7 +155,7 @@ async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
 #[tokio::test]
 async fn subscribers_hear_what_is_published_through_the_api_as_an_envelope() {
     let (broker, network, _intake) = orders().await;
-    broker.attach(Arc::new(NatsAudience::new(network.clone())));
+    broker.publishing().attach(Arc::new(NatsAudience::new(network.clone())));
     let message = liftbridge_types::Message { value: "v".into(), ..Default::default() };
     for (subject, heard) in [("orders.eu", true), ("unheard.eu", false)] {
         let request = liftbridge_broker::PublishToSubject {
@@ -164,7 +164,7 @@ async fn subscribers_hear_what_is_published_through_the_api_as_an_envelope() {
             ack_policy: liftbridge_types::AckPolicy::All,
         };
         let (reply, _outcome) = liftbridge_broker::SubjectReply::one();
-        broker.publish_to_subject(Authorized::internal(request), reply, None).await;
+        broker.publishing().publish_to_subject(Authorized::internal(request), reply, None).await;
         let announced = network.take();
         assert_eq!(announced.len(), usize::from(heard));
         for (on, payload) in announced {

@@ -48,11 +48,11 @@ pub enum ErrorKind {
     Internal,
     /// Another server leads the partition or coordinates the group, or none does.
     NotLeader,
-    /// The partition lacks replicas or memory for now.
+    /// The partition lacks replicas or memory at the moment.
     Busy,
-    /// The disk takes no writes for now.
+    /// The disk takes no writes at the moment.
     Storage,
-    /// The server or the cluster cannot do it for now.
+    /// The server or the cluster cannot do it at the moment.
     Unavailable,
 }
 

@@ -4,12 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{Batch, ClientTimes, LogView, TimeGoal, TimeSearch, TimedOffset};
+use liftbridge_commitlog::{Batch, LogView, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
-use parking_lot::Mutex;
 
 use crate::archive_reads::ReadClient;
-use crate::partition::Partition;
+use crate::partition::{Partition, TimeNotes};
 use crate::read::delivery::Form;
 use crate::read::read_budget::ReadShare;
 use crate::read::reader::{Read, ReadFailure, Reader};
@@ -35,9 +34,6 @@ impl ReadBatches {
         self.share.is_some()
     }
 }
-
-/// The notes for lookups by time, with the log and the leadership that they are about.
-pub(crate) type TimeNotes = Option<((u64, u64), Arc<Mutex<ClientTimes>>)>;
 
 impl Partition {
     /// Batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max` bytes. Does
@@ -113,11 +109,11 @@ impl Partition {
             return Ok(cold);
         }
         // Only another leader can replace committed records.
-        let (about, end) = ((seen.generation, seen.leadership), readable_end(seen));
+        let (generation, leadership, end) = (seen.generation, seen.leadership, readable_end(seen));
         let notes = {
             let mut noted = self.time_notes.lock();
-            noted.take_if(|(known, _)| *known != about);
-            Arc::clone(&noted.get_or_insert_with(|| (about, Arc::default())).1)
+            noted.take_if(|notes| notes.generation != generation || notes.leadership != leadership);
+            Arc::clone(&noted.get_or_insert_with(|| TimeNotes { generation, leadership, times: Arc::default() }).times)
         };
         loop {
             let notes = Arc::clone(&notes);

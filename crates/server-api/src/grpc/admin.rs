@@ -150,7 +150,8 @@ impl ApiService {
     ) -> Result<v1::ListGroupPositionsResponse, Status> {
         let admitted = ask(&caller, Need::on_cluster(Action::DescribeConsumerGroups))?;
         let v1::ListGroupPositionsRequest { cursors_partition, after, group } = request.into_inner();
-        let partition = PartitionId::new(cursors_partition).ok_or_else(|| Status::not_found("No such partition"))?;
+        let partition = PartitionId::new(cursors_partition)
+            .ok_or_else(|| status::not_found("No such partition", "no-partition"))?;
         let mut listed = v1::ListGroupPositionsResponse::default();
         if let Some(group) = group {
             let admitted = ask(&caller, Need::on(Action::DescribeConsumerGroups, &group))?;
@@ -174,7 +175,8 @@ impl ApiService {
         let id = request.into_inner().id;
         let admitted = ask(&caller, Need::on(Action::DescribeConsumerGroups, &id))?;
         let described = self.broker.groups().describe_members(&admitted, &id);
-        let (group, members) = described.ok_or_else(|| Status::not_found("consumer group does not exist"))?;
+        let (group, members) =
+            described.ok_or_else(|| status::not_found("consumer group does not exist", "no-group"))?;
         let members = members.into_iter().map(convert::group_member).collect();
         Ok(v1::DescribeGroupResponse { group: Some(convert::group_summary(group)), members })
     }
@@ -212,7 +214,8 @@ impl ApiService {
         Call { caller, request }: Call<v1::AlterStreamRequest>,
     ) -> Result<v1::AlterStreamResponse, Status> {
         let alter = convert::alter_stream(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let changed = caller.change(alter, |it| self.broker.alter_stream(it)).await.map_err(status::refused)?;
+        let changed =
+            caller.change(alter, |it| self.broker.streams().alter_stream(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::alter_stream(&error))?;
         Ok(v1::AlterStreamResponse {})
     }
@@ -223,10 +226,11 @@ impl ApiService {
     ) -> Result<v1::AddPartitionsResponse, Status> {
         let v1::AddPartitionsRequest { name, partitions } = request.into_inner();
         if caller.may(Need::on(Action::AlterStream, &name)) {
-            self.broker.hear_of_stream(&name).await;
+            self.broker.streams().hear_of_stream(&name).await;
         }
-        let add = self.broker.request_partitions(name, partitions);
-        let changed = caller.change(add, |it| self.broker.add_partitions(it)).await.map_err(status::refused)?;
+        let add = self.broker.streams().request_partitions(name, partitions);
+        let changed =
+            caller.change(add, |it| self.broker.streams().add_partitions(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::add_partitions(&error))?;
         Ok(v1::AddPartitionsResponse {})
     }
@@ -237,8 +241,8 @@ impl ApiService {
     ) -> Result<v1::StreamSettingsResponse, Status> {
         let name = request.into_inner().stream;
         let admitted = ask(&caller, Need::on(Action::FetchMetadata, &name))?;
-        let settings = self.broker.stream_settings(&admitted, &name);
-        let settings = settings.ok_or_else(|| Status::not_found("stream not found"))?;
+        let settings = self.broker.admin().stream_settings(&admitted, &name);
+        let settings = settings.ok_or_else(|| status::not_found("stream not found", "no-stream"))?;
         let written = |AppliedSetting { setting, value, is_own }| v1::AppliedSetting {
             name: setting.name().to_owned(),
             value,

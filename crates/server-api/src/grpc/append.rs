@@ -284,7 +284,7 @@ async fn begin(
     let ack_policy = convert::batch_ack_policy(ack_policy);
     let ack_policy = ack_policy.map_err(|error| status::refused_for_good(status::invalid(&error)))?;
     let asked = pass.admit(AppendBatches { stream, partition, ack_policy }).map_err(refused)?;
-    service.broker.append_batches(asked).await.map_err(|error| status::append(&error))
+    service.broker.publishing().append_batches(asked).await.map_err(|error| status::append(&error))
 }
 
 /// The end of a call whose next batch the gate has refused.
@@ -334,7 +334,7 @@ fn not_received(error: &Status) -> Status {
     if is_malformed || matches!(error.code(), Code::OutOfRange | Code::InvalidArgument) {
         return status::refused_for_good(status::invalid(&error.message()));
     }
-    status::not_stored_yet(Status::new(error.code(), error.message()))
+    status::not_stored_yet(Status::with_metadata(error.code(), error.message(), error.metadata().clone()))
 }
 
 #[cfg(test)]

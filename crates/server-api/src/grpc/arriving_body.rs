@@ -4,8 +4,8 @@
 use std::pin::Pin;
 use std::task::Context;
 
+use liftbridge_broker::MetadataUnavailable;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use tonic::Status;
 
 use super::watched_body::{Polled, Watch, WatchedBody};
 
@@ -32,6 +32,6 @@ impl Watch for UntilStop {
             return polled;
         }
         let stopped = self.stopped.get_or_insert_with(|| Box::pin(self.stopping.clone().cancelled_owned()));
-        stopped.as_mut().poll(context).map(|()| Some(Err(Status::unavailable("server is shutting down"))))
+        stopped.as_mut().poll(context).map(|()| Some(Err(super::status::of(&MetadataUnavailable::ShuttingDown))))
     }
 }

@@ -37,10 +37,11 @@ impl ApiService {
         let mut answer = if wire.streams.is_empty() {
             self.all_metadata(&admitted, sees)
         } else {
-            let describe = |name: String| match self.broker.describe_stream(&admitted, &name).filter(|_| sees(&name)) {
-                Some(described) => convert::stream(described),
-                None => convert::unknown_stream(name),
-            };
+            let describe =
+                |name: String| match self.broker.admin().describe_stream(&admitted, &name).filter(|_| sees(&name)) {
+                    Some(described) => convert::stream(described),
+                    None => convert::unknown_stream(name),
+                };
             let stream_metadata = wire.streams.iter().cloned().map(describe).collect();
             api::FetchMetadataResponse { stream_metadata, ..self.brokers(&admitted) }
         };
@@ -76,13 +77,13 @@ impl ApiService {
     }
 
     fn all_metadata(&self, admitted: &Authorized<()>, sees: impl Fn(&str) -> bool) -> api::FetchMetadataResponse {
-        let streams = self.broker.describe_all_streams(admitted).into_iter();
+        let streams = self.broker.admin().describe_all_streams(admitted).into_iter();
         let stream_metadata = streams.filter(|stream| sees(stream.name.as_str())).map(convert::stream).collect();
         api::FetchMetadataResponse { stream_metadata, ..self.brokers(admitted) }
     }
 
     fn brokers(&self, admitted: &Authorized<()>) -> api::FetchMetadataResponse {
-        let brokers = self.broker.describe_brokers(admitted).into_iter().map(convert::broker).collect();
+        let brokers = self.broker.admin().describe_brokers(admitted).into_iter().map(convert::broker).collect();
         api::FetchMetadataResponse { brokers, ..api::FetchMetadataResponse::default() }
     }
 
@@ -93,11 +94,11 @@ impl ApiService {
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let wire = request.into_inner();
         let admitted = ask(&caller, Need::on(Action::FetchPartitionMetadata, &wire.stream))?;
-        let described = self.broker.describe_partition(&admitted, &wire.stream, wire.partition);
+        let described = self.broker.admin().describe_partition(&admitted, &wire.stream, wire.partition);
         let described = described.map_err(|error| status::of(&error))?;
         let mut metadata = convert::partition(described);
         if !wants_everything {
-            let brokers = self.broker.describe_brokers(&admitted);
+            let brokers = self.broker.admin().describe_brokers(&admitted);
             let listed: Vec<&str> = brokers.iter().map(|broker| broker.id.as_str()).collect();
             client_metadata::name_only(&mut metadata, &listed);
         }

@@ -50,14 +50,14 @@ impl ApiService {
         if name.is_empty() {
             // An id alone takes no memory and allows nothing, so every client that has logged in gets one.
             let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
-            let id = self.broker.new_producer(&admitted).map_err(|error| status::open_producer(&error))?;
+            let id = self.broker.publishing().new_producer(&admitted).map_err(|error| status::open_producer(&error))?;
             return Ok(v1::OpenProducerResponse { id: id.get(), epoch: 0 });
         }
         let name = ProducerName::new(&name).map_err(|error| status::invalid(&format!("producer: {error}")))?;
         // Names are few, so only a client that may publish somewhere gets one.
-        let stream = self.broker.find_stream(|stream| caller.may(Need::on(Action::Publish, stream)));
+        let stream = self.broker.publishing().find_stream(|stream| caller.may(Need::on(Action::Publish, stream)));
         let admitted = ask(&caller, Need::on(Action::Publish, stream.as_ref().map_or("*", |it| it.as_str())))?;
-        let opened = self.broker.open_producer(&admitted, name).await;
+        let opened = self.broker.publishing().open_producer(&admitted, name).await;
         let (id, epoch) = opened.map_err(|error| status::open_producer(&error))?;
         Ok(v1::OpenProducerResponse { id: id.get(), epoch: epoch.get().into() })
     }
@@ -83,7 +83,7 @@ impl ApiService {
         let action = if id.is_some() { Action::FetchPartitionMetadata } else { Action::ExplainPartition };
         let admitted = ask(&caller, Need::on(action, &stream))?;
         let query = id.map_or(ProducersQuery::Latest(LISTED_MAX), ProducersQuery::One);
-        let described = self.broker.describe_producers(&admitted, (&stream, partition), query).await;
+        let described = self.broker.publishing().describe_producers(&admitted, (&stream, partition), query).await;
         described.map(convert::described_producers).map_err(|error| status::of(&error))
     }
 }

@@ -50,7 +50,7 @@ impl ApiService {
         let (reply, outcome) = PublishReply::one();
         // A refusal must come before the wait ends, or its reason would be lost.
         let broker = if has_deadline { self.broker.clone() } else { self.broker.answering_within(ACK_WAIT_MAX) };
-        let handing_over = broker.publish_with_acks(publish, reply, ack_inbox(&reply_to, None, policy));
+        let handing_over = broker.publishing().publish_with_acks(publish, reply, ack_inbox(&reply_to, None, policy));
         let acked = if policy == AckPolicy::None {
             handing_over.await;
             refused_at_once(outcome)

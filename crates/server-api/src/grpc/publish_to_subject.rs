@@ -35,8 +35,9 @@ impl ApiService {
         let delay = self.wait_to_publish(&caller, (publish.request(), bytes), &reply_to, deadline).await?;
         let patience = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + PATIENCE_SLACK);
         let (reply, outcome) = SubjectReply::one();
-        let acks = ack_inbox(&reply_to, Some(subject.clone()), policy).and_then(|inbox| self.broker.acks_to(inbox));
-        let handing_over = self.broker.publish_to_subject(publish, reply.with_acks(acks), patience);
+        let acks = ack_inbox(&reply_to, Some(subject.clone()), policy)
+            .and_then(|inbox| self.broker.publishing().acks_to(inbox));
+        let handing_over = self.broker.publishing().publish_to_subject(publish, reply.with_acks(acks), patience);
         let outcome = if waits {
             let heard = async {
                 handing_over.await;

@@ -88,7 +88,8 @@ impl ApiService {
             return Err(status::invalid(&text));
         }
         let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
-        let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
+        let subscription =
+            self.broker.reading().subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
         let partition_subject = MetadataValue::from_bytes(subscription.route().partition_subject.as_str().as_bytes());
         let answers = unfold(Next::Greeting(subscription), answer).boxed();
         Ok(Batches { partition_subject, answers, guard: Some(guard), is_greeted: false })

@@ -56,6 +56,11 @@ fn with_code(code: Code, error: &impl Classified) -> Status {
     status(code, error.to_string(), error.class().reason)
 }
 
+/// The status of a request for something that does not exist.
+pub(crate) fn not_found(text: &str, reason: &'static str) -> Status {
+    status(Code::NotFound, text.to_owned(), reason)
+}
+
 /// The status of an invalid request.
 pub(crate) fn invalid(error: &impl ToString) -> Status {
     status(Code::InvalidArgument, error.to_string(), "invalid")

@@ -13,7 +13,8 @@ impl ApiService {
         Call { caller, request }: Call<api::CreateStreamRequest>,
     ) -> Result<api::CreateStreamResponse, Status> {
         let create = convert::create_stream(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let changed = caller.change(create, |it| self.broker.create_stream(it)).await.map_err(status::refused)?;
+        let changed =
+            caller.change(create, |it| self.broker.streams().create_stream(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::create_stream(&error))?;
         Ok(api::CreateStreamResponse {})
     }
@@ -23,7 +24,8 @@ impl ApiService {
         Call { caller, request }: Call<api::DeleteStreamRequest>,
     ) -> Result<api::DeleteStreamResponse, Status> {
         let delete = DeleteStream { name: request.into_inner().name };
-        let changed = caller.change(delete, |it| self.broker.delete_stream(it)).await.map_err(status::refused)?;
+        let changed =
+            caller.change(delete, |it| self.broker.streams().delete_stream(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::delete_stream(&error))?;
         Ok(api::DeleteStreamResponse {})
     }
@@ -34,7 +36,8 @@ impl ApiService {
     ) -> Result<api::PauseStreamResponse, Status> {
         let wire = request.into_inner();
         let pause = PauseStream { name: wire.name, partitions: wire.partitions, resume_all: wire.resume_all };
-        let changed = caller.change(pause, |it| self.broker.pause_stream(it)).await.map_err(status::refused)?;
+        let changed =
+            caller.change(pause, |it| self.broker.streams().pause_stream(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::pause_stream(&error))?;
         Ok(api::PauseStreamResponse {})
     }
@@ -45,7 +48,8 @@ impl ApiService {
     ) -> Result<api::SetStreamReadonlyResponse, Status> {
         let wire = request.into_inner();
         let set = SetStreamReadonly { name: wire.name, partitions: wire.partitions, readonly: wire.readonly };
-        let changed = caller.change(set, |it| self.broker.set_stream_readonly(it)).await.map_err(status::refused)?;
+        let changed =
+            caller.change(set, |it| self.broker.streams().set_stream_readonly(it)).await.map_err(status::refused)?;
         changed.map_err(|error| status::set_stream_readonly(&error))?;
         Ok(api::SetStreamReadonlyResponse {})
     }

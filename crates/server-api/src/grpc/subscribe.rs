@@ -42,7 +42,8 @@ impl ApiService {
     async fn on_subscribe(&self, Call { caller, request }: Call<api::SubscribeRequest>) -> Result<Messages, Status> {
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
-        let subscription = self.broker.subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
+        let subscription =
+            self.broker.reading().subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
         Ok(Messages::new(subscription, guard))
     }
 }

@@ -76,7 +76,7 @@ impl NatsEndpoint {
     /// receive the messages that are published through the API.
     pub(super) fn serve(&mut self, broker: &Broker, namespace: &str, peers: Option<&PeerListener>) {
         let network = self.endpoint.network();
-        broker.attach(Arc::new(NatsAudience::new(Arc::clone(&network))));
+        broker.publishing().attach(Arc::new(NatsAudience::new(Arc::clone(&network))));
         let peer_address = peers.map(PeerListener::advertised);
         let attached_servers = Arc::new(AttachedServers::new(broker, Arc::clone(&network), namespace, peer_address));
         let (id, cluster_id, broker) = (broker.id().clone(), broker.cluster_id(), broker.clone());

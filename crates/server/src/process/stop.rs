@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use super::edges::Edges;
 use super::nats_servers::NatsServers;
 use crate::config::Stopping;
-use crate::signals::Signals;
+use crate::supervisor::Supervisor;
 use crate::systemd;
 
 /// How long clients may take for their answers, and may stay connected after that.
@@ -31,11 +31,13 @@ pub(super) async fn stop(
     edges: &Edges,
     nats_servers: NatsServers,
     broker: &Broker,
-    signals: &mut Signals,
+    supervisor: &mut Supervisor,
     how: Stopping,
 ) -> Stopped {
     let (deadline, fast_grace) = (Instant::now() + how.timeout, FAST_GRACE.min(how.timeout / 8));
-    exit_after(how.timeout - EXIT_TIME);
+    if supervisor.gives_process() {
+        exit_after(how.timeout - EXIT_TIME);
+    }
     systemd::stopping();
     if how.is_graceful {
         info!("stopping; a second signal stops at once");
@@ -45,7 +47,7 @@ pub(super) async fn stop(
                 return Stopped { deadline, is_complete: true };
             }
             () = sleep_until(deadline - 2 * fast_grace) => warn!("`shutdown.timeout` is nearly over"),
-            () = signals.stop() => {}
+            () = supervisor.stop() => {}
         }
     }
     warn!("stopping at once");
@@ -60,8 +62,8 @@ async fn gracefully(edges: &Edges, nats_servers: NatsServers, broker: &Broker, h
     let grace = how.timeout / 3;
     let client_grace = CLIENT_GRACE.min(grace / 2);
     edges.server.begin_to_leave().await;
-    broker.transfer_leaderships_in_steps(how.pace).await;
-    broker.transfer_leaderships().await;
+    broker.leaderships().transfer_leaderships_in_steps(how.pace).await;
+    broker.leaderships().transfer_leaderships().await;
     edges.server.begin_stop().await;
     // Messages that clients have already sent are stored before the broker stops.
     let publishes_answered = timeout(client_grace, edges.server.publishes_answered());

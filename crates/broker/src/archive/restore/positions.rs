@@ -7,18 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use liftbridge_groups::cursors::{CursorName, stored_cursor};
+use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
 use liftbridge_metadata_raft::CataloguedCursor;
 use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::plan::{Plan, Planned};
 use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
-use crate::kafka::GroupLogError;
-use crate::kafka_groups::{
-    KafkaGroups, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group,
-};
 use crate::node::Node;
-use crate::read::{CursorName, stored_cursor};
 use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
@@ -109,33 +106,25 @@ impl Positions {
             None => notes
                 .push(format!("{} positions are left out: set `cursors.stream.partitions` above 0", restored.len())),
         }
-        if !self.kafka.is_empty() {
-            let groups = node.kafka_groups.get().ok_or_else(|| unfinished(&"this server is starting"))?;
-            let restored = self.kafka.iter().filter_map(|(key, value)| {
-                let old = groups.decode(key, value)?;
-                let RestoredPartition { stream, stream_id, end } =
-                    find(&old.stream, Some(old.stream_id), old.partition)?;
-                let offset = old.offset.map(|offset| offset.min(i64::try_from(end.get()).unwrap_or(i64::MAX)));
-                Some(KafkaOffsetChange { stream, stream_id, offset, ..old })
-            });
-            let restored = Vec::from_iter(restored);
-            notes.extend(store_for_kafka(&broker, &**groups, restored).await?);
-        }
+        let restored = self.kafka.iter().filter_map(|(key, value)| {
+            let old = KafkaOffsetChange::decode(key, value)?;
+            let RestoredPartition { stream, stream_id, end } = find(&old.stream, Some(old.stream_id), old.partition)?;
+            let offset = old.offset.map(|offset| offset.min(i64::try_from(end.get()).unwrap_or(i64::MAX)));
+            Some(KafkaOffsetChange { stream, stream_id, offset, ..old })
+        });
+        let restored = Vec::from_iter(restored);
+        notes.extend(store_for_kafka(&broker, restored).await?);
         Ok(notes)
     }
 }
 
 /// Hands the offsets of Kafka's groups to their coordinators. Returns a note for the operator.
-async fn store_for_kafka(
-    broker: &Broker,
-    groups: &dyn KafkaGroups,
-    offsets: Vec<KafkaOffsetChange>,
-) -> Result<Option<String>, ArchiveCallError> {
+async fn store_for_kafka(broker: &Broker, offsets: Vec<KafkaOffsetChange>) -> Result<Option<String>, ArchiveCallError> {
     if offsets.is_empty() {
         return Ok(None);
     }
     let stream = match broker.kafka().make_groups_stream().await {
-        Err(error @ GroupLogError::Taken) => {
+        Err(error @ KafkaGroupsError::Taken) => {
             return Ok(Some(format!("the offsets of Kafka's groups are left out: {error}")));
         }
         made => made.map_err(|error| unfinished(&error))?,
@@ -153,7 +142,7 @@ async fn store_for_kafka(
                 Err(KafkaGroupsError::OldCoordinator) => {
                     let (home, now) =
                         (PartitionId::from_wire(groups_partition).unwrap_or_default(), broker.kafka().now());
-                    let records = changes.changes.into_iter().map(|change| (home, groups.encode(change, now)));
+                    let records = changes.changes.into_iter().map(|change| (home, change.encode(now)));
                     publish(broker, KAFKA_GROUPS, records.collect()).await?;
                     note = Some(
                         "servers of an older release coordinate some of Kafka's groups. Restart these servers before \
@@ -183,8 +172,9 @@ fn within(old: &CataloguedCursor, end: Offset) -> Option<i64> {
 
 async fn publish(broker: &Broker, stream: &str, records: Vec<(PartitionId, Message)>) -> Result<(), ArchiveCallError> {
     for some in records.chunks(STORED_TOGETHER) {
-        let stored =
-            some.iter().map(|(partition, it)| broker.publish_own(stream, *partition, it.clone(), AckPolicy::All));
+        let stored = some
+            .iter()
+            .map(|(partition, it)| broker.own_streams().publish_own(stream, *partition, it.clone(), AckPolicy::All));
         try_join_all(Vec::from_iter(stored)).await.map_err(|error| unfinished(&error))?;
     }
     Ok(())

@@ -143,7 +143,7 @@ async fn a_metadata_log_that_failed_is_told_of() {
     let volume = FaultyVolume::new(1);
     let broker = start(&volume).await;
     volume.fail_syncs(Some(std::io::ErrorKind::Other));
-    let refused = broker.create_stream(Authorized::internal(stream("orders"))).await;
+    let refused = broker.streams().create_stream(Authorized::internal(stream("orders"))).await;
     assert!(matches!(refused, Err(CreateStreamError::Metadata(MetadataUnavailable::LogFailed { .. }))), "{refused:?}");
     volume.fail_syncs(None);
     let (troubles, _) = storage_troubles(&broker, PAGE);
@@ -164,7 +164,7 @@ async fn damage_that_a_reader_met_is_remembered_where_there_is_one_replica_over_
     }
     let directory = volume.list_directories("streams").unwrap().remove(0);
     volume.flip_bit(&format!("streams/{directory}/0/00000000000000000000.log"), 60, 1).unwrap();
-    let mut subscription = broker.subscribe(Authorized::internal(reading("orders", 0))).await.unwrap();
+    let mut subscription = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.unwrap();
     let end = subscription.next().await.unwrap_err();
     let SubscriptionEnd::DataLoss { start, last, .. } = end else { panic!("{end}") };
     let expected = [("orders/0".to_owned(), false, vec![start..last.next()])];

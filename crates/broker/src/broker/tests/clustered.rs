@@ -26,7 +26,7 @@ use super::*;
 use crate::cluster_config::ClusterConfig;
 use crate::peers::calls::{Answer, Call};
 use crate::peers::{Join, JoinAnswer, PeerError, PeerFuture, PeerInbox, Peers};
-use crate::read::{CursorError, FetchCursor};
+use crate::{CursorError, FetchCursor};
 
 /// The network that connects all servers. The address of a server is its id.
 #[derive(Default)]
@@ -189,7 +189,9 @@ impl Cluster {
             cluster.brokers.push(broker);
         }
         cluster
-            .until("all servers serve", |broker| broker.describe_brokers(&Authorized::internal(())).len() == count)
+            .until("all servers serve", |broker| {
+                broker.admin().describe_brokers(&Authorized::internal(())).len() == count
+            })
             .await;
         cluster
     }
@@ -259,11 +261,11 @@ fn id(at: usize) -> BrokerId {
 }
 
 fn leader(seen_by: &Broker, name: &str) -> Option<BrokerId> {
-    seen_by.describe_stream(&Authorized::internal(()), name)?.partitions[0].leader.clone()
+    seen_by.admin().describe_stream(&Authorized::internal(()), name)?.partitions[0].leader.clone()
 }
 
 fn in_sync(seen_by: &Broker, name: &str) -> usize {
-    let described = seen_by.describe_stream(&Authorized::internal(()), name);
+    let described = seen_by.admin().describe_stream(&Authorized::internal(()), name);
     described.map_or(0, |stream| stream.partitions[0].isr.len())
 }
 
@@ -276,8 +278,8 @@ async fn any_broker_takes_publishes_for_a_partition_that_another_one_leads() {
     }
     let leader = cluster.leader(&cluster.brokers[0], "orders").unwrap();
     for broker in &cluster.brokers {
-        let subscribed = broker.subscribe(Authorized::internal(reading("orders", 0))).await.map(drop);
-        let described = broker.describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
+        let subscribed = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.map(drop);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
         if *broker.id() == leader {
             assert_eq!(values(broker, "orders", 0).await, ["x"; 3]);
             assert_eq!(described, Ok(()));
@@ -293,7 +295,7 @@ async fn any_broker_takes_publishes_for_a_partition_that_another_one_leads() {
 async fn a_publish_through_any_broker_resumes_all_partitions_if_that_was_asked_for() {
     let cluster = Cluster::of(3).await;
     create(&cluster.brokers[0], CreateStream { partitions: 3, ..stream("orders") }).await;
-    let known = |broker: &Broker| broker.describe_stream(&Authorized::internal(()), "orders").is_some();
+    let known = |broker: &Broker| broker.admin().describe_stream(&Authorized::internal(()), "orders").is_some();
     cluster.until("all know the stream", known).await;
     for broker in &cluster.brokers {
         pause(broker, "orders", &[0, 2], true).await.unwrap();
@@ -320,7 +322,7 @@ async fn a_message_keeps_the_subject_it_came_by_wherever_it_is_stored() {
         publish_ok(&cluster.brokers[0], name, 0, "end").await;
         let led_by = leader(&cluster.brokers[0], name).unwrap();
         let broker = cluster.brokers.iter().find(|broker| *broker.id() == led_by).unwrap();
-        let mut subscription = broker.subscribe(Authorized::internal(reading(name, 0))).await.unwrap();
+        let mut subscription = broker.reading().subscribe(Authorized::internal(reading(name, 0))).await.unwrap();
         let stored = subscription.next().await.unwrap().remove(0);
         assert_eq!(stored.value, "x");
         let kept = stored.headers.iter().find(|header| header.name == "subject").map(|header| header.value.clone());
@@ -339,7 +341,9 @@ async fn a_broker_that_has_started_is_one_that_new_streams_are_given_to() {
         cluster.brokers.push(cluster.try_start(at, &volume).await.unwrap());
         // The other brokers learn of the new one a moment earlier or later.
         cluster
-            .until("it is heard of", |broker| broker.describe_brokers(&Authorized::internal(())).len() == at + 1)
+            .until("it is heard of", |broker| {
+                broker.admin().describe_brokers(&Authorized::internal(())).len() == at + 1
+            })
             .await;
     }
     cluster.stop().await;
@@ -354,12 +358,12 @@ async fn an_in_sync_replica_serves_a_subscriber_that_asks_for_one() {
     let follower = cluster.brokers.iter().find(|broker| *broker.id() != leader).unwrap();
     cluster
         .until("the follower knows that it is committed", |broker| {
-            let stream = broker.describe_stream(&Authorized::internal(()), "orders");
+            let stream = broker.admin().describe_stream(&Authorized::internal(()), "orders");
             stream.is_some_and(|stream| stream.partitions[0].high_watermark == Some(Offset::new(1)))
         })
         .await;
     let request = Subscribe { read_isr_replica: true, ..reading("orders", 0) };
-    let mut subscription = follower.subscribe(Authorized::internal(request)).await.unwrap();
+    let mut subscription = follower.reading().subscribe(Authorized::internal(request)).await.unwrap();
     assert_eq!(subscription.next().await.unwrap()[0].value, "x");
     cluster.stop().await;
 }
@@ -416,7 +420,7 @@ async fn a_broker_that_is_cut_off_is_led_without_and_comes_back_in_sync() {
     cluster.network.let_back(&lost);
     cluster.until("all are in sync again", |broker| in_sync(broker, "orders") == 3).await;
     let leads_again = |broker: &Broker| {
-        let described = broker.describe_partition(&Authorized::internal(()), "orders", 0);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0);
         *broker.id() != lost || described.is_ok()
     };
     cluster.until("its leadership is given back", leads_again).await;
@@ -501,7 +505,7 @@ async fn no_publish_fails_while_a_broker_stops() {
             while left > 0 {
                 left -= usize::from(is_over.load(Ordering::SeqCst));
                 let (reply, outcome) = PublishReply::one();
-                broker.publish(Authorized::internal(to("orders", 0, "x")), reply).await;
+                broker.publishing().publish(Authorized::internal(to("orders", 0, "x")), reply).await;
                 waiting.push_back(outcome);
                 while waiting.len() >= 16 || (left == 0 && !waiting.is_empty()) {
                     offsets.push(waiting.pop_front().unwrap().await.unwrap().unwrap().offset);
@@ -510,7 +514,7 @@ async fn no_publish_fails_while_a_broker_stops() {
             offsets
         })
     });
-    stopping.transfer_leaderships().await;
+    stopping.leaderships().transfer_leaderships().await;
     is_over.store(true, Ordering::SeqCst);
     let mut count = 0;
     for publisher in publishers {

@@ -4,11 +4,11 @@ use super::groups::{join, leave, put_out, subscribe_as};
 use super::*;
 use crate::config::CursorsConfig;
 use crate::directories;
-use crate::read::{ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
+use crate::{ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 
 pub(super) const KEPT: CursorsConfig = CursorsConfig { partitions: 2, replicas: 3 };
 
-async fn start_keeping_cursors(volume: &MemoryVolume) -> Broker {
+async fn start_keeping_cursors(volume: &(impl Volume + Clone + 'static)) -> Broker {
     let config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
     Broker::start(BrokerConfig { cursors: KEPT, ..config }).await.unwrap()
 }
@@ -71,7 +71,7 @@ pub(super) async fn plant(broker: &Broker, partition: i32, stream: StreamId, pos
     let value = [&[1, position, 0, 0, 0, 0, 0, 0, 0], &stream.get().to_le_bytes()[..]].concat();
     let kept_in = PartitionId::new(crc32fast::hash(key.as_bytes()) % KEPT.partitions).unwrap();
     let message = Message { key: Some(key.into()), value: value.into(), headers: Vec::new() };
-    broker.publish_own("__cursors", kept_in, message, AckPolicy::All).await.unwrap();
+    broker.own_streams().publish_own("__cursors", kept_in, message, AckPolicy::All).await.unwrap();
 }
 
 /// Creates a stream of ten messages for group `g` to read.
@@ -233,7 +233,7 @@ async fn a_member_that_takes_over_before_the_first_commit_begins_where_the_forme
         let group = Some(GroupReader { group, consumer, epoch });
         let (start, stop) = (StartPosition::NewOnly, StopPosition::OnCancel);
         let subscribe = Subscribe { start, stop, group, ..reading("orders", 0) };
-        broker.subscribe(Authorized::internal(subscribe)).await.unwrap()
+        broker.reading().subscribe(Authorized::internal(subscribe)).await.unwrap()
     };
     let mut first = read_new("a").await;
     assert_eq!((first.moved_to(), fetch(&broker, "__group:g", 0).await), (None, Ok(9)));
@@ -399,6 +399,22 @@ async fn a_paused_partition_is_resumed_for_its_cursors() {
 }
 
 #[tokio::test]
+async fn cursors_can_be_read_while_the_disk_is_full() {
+    let volume = FaultyVolume::new(1);
+    let broker = start_keeping_cursors(&volume).await;
+    set(&broker, "c", 0, 0).await.unwrap();
+    volume.limit_free_bytes(Some(0));
+    // The log's last file has some room left.
+    let mut stored = 0;
+    while set(&broker, "c", 0, stored + 1).await.is_ok() {
+        stored += 1;
+    }
+    assert_eq!(fetch(&broker, "c", 0).await, Ok(stored));
+    volume.limit_free_bytes(None);
+    stop(broker).await;
+}
+
+#[tokio::test]
 async fn a_server_that_keeps_no_cursors_says_so() {
     let broker = start(&MemoryVolume::new()).await;
     assert_eq!(set(&broker, "c", 0, 1).await, Err(CursorError::NoStream));
@@ -431,6 +447,6 @@ async fn clients_cannot_write_cursors_by_publishing_on_their_subject() {
     for partition in &cursors.partitions {
         assert!(broker.node.replicas.subjects.route(partition.subject(), |_| true).is_empty());
     }
-    assert!(broker.listeners().of(cursors.id).is_empty());
+    assert!(broker.publishing().listeners().of(cursors.id).is_empty());
     stop(broker).await;
 }

@@ -3,7 +3,7 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 
 use super::*;
 use crate::config::GroupTimeouts;
-use crate::read::{
+use crate::{
     FetchAssignments, FetchAssignmentsError, GroupDescription, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError,
     ReportCoordinator, ReportCoordinatorError,
 };
@@ -48,7 +48,7 @@ pub(super) async fn subscribe_as(
 ) -> Result<Subscription, SubscribeError> {
     let group = Some(GroupReader { group: group(), consumer: consumer(id), epoch });
     let (start, stop) = (StartPosition::Offset(start), StopPosition::OnCancel);
-    broker.subscribe(Authorized::internal(Subscribe { start, stop, group, ..reading("orders", 0) })).await
+    broker.reading().subscribe(Authorized::internal(Subscribe { start, stop, group, ..reading("orders", 0) })).await
 }
 
 /// The partitions assigned to a member, as `orders0 orders1`.
@@ -290,7 +290,7 @@ async fn a_partition_that_has_paused_itself_is_woken_by_a_group_and_sends_it_bac
 async fn the_members_of_one_user_leave_room_for_others_and_show_in_the_report() {
     let volume = MemoryVolume::new();
     let broker = Broker::start(BrokerConfig::new(Arc::new(volume), BrokerId::new("a").unwrap())).await.unwrap();
-    broker.node.memberships.lock().shrink_to(8 * 1024);
+    *broker.node.memberships.lock() = liftbridge_groups::members::Memberships::of_size(8 * 1024);
     let join_as = async |user: &str, group: usize, replaces: bool| {
         let group = GroupId::new(&format!("{user}{group}")).unwrap();
         let join = JoinGroup { group, consumer: consumer("c"), streams: Vec::new(), replaces };
@@ -300,12 +300,12 @@ async fn the_members_of_one_user_leave_room_for_others_and_show_in_the_report() 
     assert_eq!(outcomes[..4], [const { Ok(()) }; 4]);
     assert_eq!(outcomes[4..], [const { Err(JoinGroupError::Full) }; 4]);
     assert_eq!((join_as("ada", 0, true).await, join_as("bob", 0, false).await), (Ok(()), Ok(())));
-    let troubles = broker.report(false).await.troubles;
+    let troubles = broker.admin().report(false).await.troubles;
     assert!(troubles.len() == 1 && troubles[0].starts_with("warning: the user `ada`"), "{troubles:?}");
     for group in ["ada0", "ada1"] {
         let leave = LeaveGroup { group: GroupId::new(group).unwrap(), consumer: consumer("c"), joined_at: None };
         broker.groups().leave_group(Authorized::internal(leave)).await.unwrap();
     }
-    assert_eq!((broker.report(false).await.troubles, join_as("ada", 9, false).await), (Vec::new(), Ok(())));
+    assert_eq!((broker.admin().report(false).await.troubles, join_as("ada", 9, false).await), (Vec::new(), Ok(())));
     broker.shutdown(Shutdown::Fast).await;
 }

@@ -10,9 +10,9 @@ async fn publishing_resumes_one_partition_or_all_of_them() {
     publish_ok(&broker, "orders", 0, "before").await;
     pause(&broker, "orders", &[], false).await.unwrap();
     assert_eq!(paused(&broker, "orders"), [true, true, true]);
-    let refused = broker.subscribe(Authorized::internal(reading("orders", 0))).await.unwrap_err();
+    let refused = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.unwrap_err();
     assert_eq!(refused, SubscribeError::Paused);
-    let refused = broker.describe_partition(&Authorized::internal(()), "orders", 0);
+    let refused = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0);
     assert_eq!(refused, Err(DescribeError::NotLeader));
     assert_eq!(publish_ok(&broker, "orders", 0, "after").await, 1);
     assert_eq!(paused(&broker, "orders"), [false, true, true]);
@@ -38,7 +38,7 @@ async fn publishing_to_an_open_partition_resumes_the_others_if_that_was_asked_fo
     assert_eq!(paused(&broker, "orders"), [false, false, false]);
     pause(&broker, "orders", &[0], true).await.unwrap();
     let request = Subscribe { resume: true, ..reading("orders", 1) };
-    drop(broker.subscribe(Authorized::internal(request)).await.unwrap());
+    drop(broker.reading().subscribe(Authorized::internal(request)).await.unwrap());
     assert_eq!(paused(&broker, "orders"), [false, false, false]);
     stop(broker).await;
 }
@@ -54,7 +54,7 @@ async fn subscribing_resumes_when_it_is_asked_to() {
     let broker = start(&volume).await;
     assert_eq!(paused(&broker, "orders"), [true], "a pause outlives the server");
     let request = Subscribe { resume: true, ..reading("orders", 0) };
-    let mut subscription = broker.subscribe(Authorized::internal(request)).await.unwrap();
+    let mut subscription = broker.reading().subscribe(Authorized::internal(request)).await.unwrap();
     assert_eq!(subscription.next().await.unwrap().len(), 1);
     assert_eq!(paused(&broker, "orders"), [false]);
     stop(broker).await;
@@ -91,7 +91,7 @@ async fn a_paused_partition_is_described_as_before_after_a_restart() {
     publish_ok(&broker, "orders", 0, "two").await;
     pause(&broker, "orders", &[], false).await.unwrap();
     let ends = |broker: &Broker| -> Vec<_> {
-        let described = broker.describe_stream(&Authorized::internal(()), "orders").unwrap();
+        let described = broker.admin().describe_stream(&Authorized::internal(()), "orders").unwrap();
         described.partitions.iter().map(|partition| (partition.log_end, partition.high_watermark)).collect()
     };
     let before = ends(&broker);
@@ -161,13 +161,15 @@ async fn a_publish_that_a_pause_overtakes_resumes_the_partition() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     let (reply, outcome) = PublishReply::one();
-    pause_before_handover(&broker, broker.publish(Authorized::internal(to("orders", 0, "one")), reply)).await;
+    pause_before_handover(&broker, broker.publishing().publish(Authorized::internal(to("orders", 0, "one")), reply))
+        .await;
     assert_eq!(outcome.await.unwrap().unwrap().offset, Offset::ZERO);
 
     let request =
         PublishToSubject { subject: "orders".to_owned(), message: message("two"), ack_policy: AckPolicy::All };
     let (reply, outcome) = SubjectReply::one();
-    pause_before_handover(&broker, broker.publish_to_subject(Authorized::internal(request), reply, None)).await;
+    pause_before_handover(&broker, broker.publishing().publish_to_subject(Authorized::internal(request), reply, None))
+        .await;
     assert_eq!(outcome.await.unwrap().unwrap().offset, Offset::new(1));
     assert_eq!(values(&broker, "orders", 0).await, ["one", "two"]);
     assert_eq!(paused(&broker, "orders"), [false]);
@@ -180,7 +182,7 @@ async fn a_publish_that_a_pause_overtook_is_stored_even_if_its_publisher_leaves(
     create(&broker, stream("orders")).await;
     let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     let (reply, outcome) = PublishReply::one();
-    let mut publishing = Box::pin(broker.publish(Authorized::internal(to("orders", 0, "one")), reply));
+    let mut publishing = Box::pin(broker.publishing().publish(Authorized::internal(to("orders", 0, "one")), reply));
     assert!(tokio::time::timeout(Duration::ZERO, &mut publishing).await.is_err(), "nothing more is admitted");
     pause(&broker, "orders", &[], false).await.unwrap();
     drop(everything);
@@ -202,7 +204,7 @@ async fn a_publish_that_a_pause_overtook_is_refused_when_nothing_can_resume_the_
     let everything = broker.node.replicas.host.admission().acquire(usize::MAX).await;
     let (reply, outcome) = SubjectReply::one();
     let request = PublishToSubject { subject: "orders".to_owned(), message: message("x"), ack_policy: AckPolicy::All };
-    let mut publishing = Box::pin(broker.publish_to_subject(Authorized::internal(request), reply, None));
+    let mut publishing = Box::pin(broker.publishing().publish_to_subject(Authorized::internal(request), reply, None));
     assert!(tokio::time::timeout(Duration::ZERO, &mut publishing).await.is_err(), "nothing more is admitted");
     replica.pause().await;
     // This is how a deletion begins: the stream is gone from the table, but the partition does not know it yet.
@@ -229,7 +231,7 @@ async fn pipelined_publishes_keep_their_order_through_any_number_of_pauses() {
     let mut outcomes = Vec::new();
     while outcomes.len() < 500 || !pausing.is_finished() {
         let (reply, outcome) = PublishReply::one();
-        broker.publish(Authorized::internal(to("orders", 0, "x")), reply).await;
+        broker.publishing().publish(Authorized::internal(to("orders", 0, "x")), reply).await;
         outcomes.push(outcome);
     }
     for (index, outcome) in outcomes.into_iter().enumerate() {

@@ -67,8 +67,11 @@ async fn a_subject_without_listeners_is_not_answered_until_patience_ends() {
     pause(&broker, "orders", &[], false).await.unwrap();
     assert_eq!(refused("orders").await, PublishError::Closed, "it resumes nothing");
     let (reply, outcome) = SubjectReply::one();
-    let waits =
-        broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, Some(Duration::from_secs(3600)));
+    let waits = broker.publishing().publish_to_subject(
+        Authorized::internal(to_unused_subject()),
+        reply,
+        Some(Duration::from_secs(3600)),
+    );
     tokio::join!(waits, stop(broker.clone()));
     assert!(
         matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::ShuttingDown, .. }))),
@@ -81,7 +84,7 @@ async fn a_publisher_that_leaves_a_subject_without_listeners_leaves_nothing_behi
     let broker = start(&MemoryVolume::new()).await;
     let (reply, outcome) = SubjectReply::one();
     let year = Some(Duration::from_hours(24 * 365));
-    let waits = broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, year);
+    let waits = broker.publishing().publish_to_subject(Authorized::internal(to_unused_subject()), reply, year);
     assert!(tokio::time::timeout(Duration::ZERO, waits).await.is_err(), "the wait is the publisher's own");
     assert!(matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::Closed, .. }))));
     stop(broker).await;
@@ -94,7 +97,7 @@ async fn a_publisher_is_not_kept_waiting_for_longer_than_an_hour() {
     let begun = tokio::time::Instant::now();
     let year = Some(Duration::from_hours(24 * 365));
     let (reply, outcome) = SubjectReply::one();
-    broker.publish_to_subject(Authorized::internal(to_unused_subject()), reply, year).await;
+    broker.publishing().publish_to_subject(Authorized::internal(to_unused_subject()), reply, year).await;
     assert!(matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::Closed, .. }))));
     let waited = begun.elapsed();
     tokio::time::resume();

@@ -46,7 +46,7 @@ async fn the_stored_id_wins_over_the_configured_one() {
     stop(try_start(&volume, "first").await.unwrap()).await;
     let broker = try_start(&volume, "second").await.unwrap();
     assert_eq!(broker.id().as_str(), "first");
-    assert_eq!(broker.describe_brokers(&Authorized::internal(())).len(), 1);
+    assert_eq!(broker.admin().describe_brokers(&Authorized::internal(())).len(), 1);
     stop(broker).await;
     volume.directory("").remove("server-id").unwrap();
     let refused = try_start(&volume, "second").await;
@@ -169,7 +169,7 @@ async fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_start() {
         broker.shutdown(Shutdown::Fast).await;
         let broker = start(&volume).await;
         assert_eq!(values(&broker, "kept", 0).await, ["y"], "operation {after}");
-        let exists = broker.describe_stream(&Authorized::internal(()), "orders").is_some();
+        let exists = broker.admin().describe_stream(&Authorized::internal(()), "orders").is_some();
         assert!(!(exists && deleted.is_ok()), "operation {after}: a deletion that was answered is undone");
         stop(broker).await;
         // The next start repeats a removal that has failed.
@@ -219,7 +219,7 @@ async fn ten_thousand_streams_are_created_and_restarted() {
     let broker = start(&volume).await;
     let took = begun.elapsed();
     println!("10,000 streams restarted in {took:?}");
-    assert_eq!(broker.describe_all_streams(&Authorized::internal(())).len(), 10_000);
+    assert_eq!(broker.admin().describe_all_streams(&Authorized::internal(())).len(), 10_000);
     assert_eq!(values(&broker, "stream-7-7", 0).await, ["x"]);
     // This is the target for an optimised build. Even an unoptimised one meets it.
     assert!(took < Duration::from_secs(5), "{took:?}");

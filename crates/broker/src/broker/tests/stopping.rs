@@ -60,10 +60,10 @@ async fn after_shutdown_everything_is_refused() {
     assert!(broker.ready().is_err());
     assert_eq!(publish(&broker, to("orders", 0, "x")).await.unwrap_err(), PublishError::ShuttingDown);
     assert_eq!(publish_to_subject(&broker, "orders", "x").await.unwrap_err(), PublishError::ShuttingDown);
-    let refused = broker.create_stream(Authorized::internal(stream("bills"))).await;
+    let refused = broker.streams().create_stream(Authorized::internal(stream("bills"))).await;
     assert_eq!(refused, Err(CreateStreamError::Metadata(MetadataUnavailable::ShuttingDown)));
     assert_eq!(delete(&broker, "orders").await, Err(ChangeStreamError::Metadata(MetadataUnavailable::ShuttingDown)));
-    let refused = broker.subscribe(Authorized::internal(reading("orders", 0))).await.unwrap_err();
+    let refused = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.unwrap_err();
     assert_eq!(refused, SubscribeError::ShuttingDown);
     broker.shutdown(Shutdown::Fast).await;
 }

@@ -11,7 +11,7 @@ use crate::requests::AlterStream;
 async fn a_new_stream_is_described_by_its_defaults() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, CreateStream { partitions: 2, ..stream("orders") }).await;
-    let described = broker.describe_stream(&Authorized::internal(()), "orders").unwrap();
+    let described = broker.admin().describe_stream(&Authorized::internal(()), "orders").unwrap();
     assert_eq!((described.name.as_str(), described.subject.as_str()), ("orders", "orders"));
     assert_eq!(described.partitions.len(), 2);
     let id = broker.id().clone();
@@ -22,14 +22,14 @@ async fn a_new_stream_is_described_by_its_defaults() {
     );
     assert_eq!((partition.high_watermark, partition.log_end), (Some(Offset::ZERO), Some(Offset::ZERO)));
     assert!(!partition.paused && !partition.readonly);
-    assert_eq!(broker.describe_partition(&Authorized::internal(()), "orders", 1).as_ref(), Ok(partition));
-    let brokers = broker.describe_brokers(&Authorized::internal(()));
+    assert_eq!(broker.admin().describe_partition(&Authorized::internal(()), "orders", 1).as_ref(), Ok(partition));
+    let brokers = broker.admin().describe_brokers(&Authorized::internal(()));
     assert_eq!((brokers.len(), brokers[0].partition_count, brokers[0].leader_count), (1, 2, 2));
     for (stream, partition) in [("orders", 2), ("orders", -1), ("bills", 0)] {
-        let described = broker.describe_partition(&Authorized::internal(()), stream, partition);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), stream, partition);
         assert_eq!(described, Err(DescribeError::NotFound), "{stream}/{partition}");
     }
-    assert!(broker.describe_stream(&Authorized::internal(()), "bills").is_none());
+    assert!(broker.admin().describe_stream(&Authorized::internal(()), "bills").is_none());
     stop(broker).await;
 }
 
@@ -38,7 +38,7 @@ async fn streams_that_cannot_be_are_refused_in_the_order_of_the_api() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     let check = async |request: CreateStream, expected: CreateStreamError| {
-        assert_eq!(broker.create_stream(Authorized::internal(request)).await, Err(expected));
+        assert_eq!(broker.streams().create_stream(Authorized::internal(request)).await, Err(expected));
     };
     let replicated = |name, count| CreateStream { replication_factor: ReplicationFactor::Count(count), ..stream(name) };
     let set = |overrides| CreateStream { overrides, ..stream("bills") };
@@ -52,7 +52,7 @@ async fn streams_that_cannot_be_are_refused_in_the_order_of_the_api() {
     let minimum = MinimumAboveReplicas { minimum: 2, replicas: 1 };
     check(stream("orders"), CreateStreamError::Exists).await;
     let alter = AlterStream { name: "orders".to_owned(), changes: overrides, unset: Vec::new() };
-    assert_eq!(broker.alter_stream(Authorized::internal(alter)).await, Err(minimum.into()));
+    assert_eq!(broker.streams().alter_stream(Authorized::internal(alter)).await, Err(minimum.into()));
     let encrypted = set(SettingOverrides { encryption: Some(true), ..default() });
     check(encrypted, CreateStreamError::NoMasterKey(InvalidMasterKey::Size { bytes: 0 })).await;
     let all_off = SettingOverrides {
@@ -80,7 +80,7 @@ async fn a_minimum_above_the_number_of_replicas_counts_as_that_number() {
     let alter = async |min_isr| {
         let changes = SettingOverrides { min_isr: Some(min_isr), compact_enabled: Some(true), ..overrides.clone() };
         let alter = AlterStream { name: "orders".to_owned(), changes, unset: Vec::new() };
-        broker.alter_stream(Authorized::internal(alter)).await
+        broker.streams().alter_stream(Authorized::internal(alter)).await
     };
     assert_eq!(alter(3).await, Err(MinimumAboveReplicas { minimum: 3, replicas: 1 }.into()));
     alter(2).await.expect("the minimum stays as it is");
@@ -120,6 +120,7 @@ async fn a_recreated_stream_begins_anew() {
     create(&broker, stream("orders")).await;
     publish_ok(&broker, "orders", 0, "old").await;
     let mut reader = broker
+        .reading()
         .subscribe(Authorized::internal(Subscribe { stop: StopPosition::OnCancel, ..reading("orders", 0) }))
         .await
         .unwrap();

@@ -8,9 +8,8 @@ use liftbridge_partition::PartitionRoute;
 use liftbridge_types::StreamId;
 
 use super::*;
-use crate::publish::{
-    AckInbox, Announced, Audience, Listener, ListenerPublisher, Listeners, Publisher, SubjectPublisher, Waiting,
-};
+use crate::audience::{AckInbox, Announced, Audience};
+use crate::publish::{Listener, ListenerPublisher, Listeners, Publisher, SubjectPublisher, Waiting};
 use crate::requests::SubjectMessage;
 
 async fn create_on(broker: &Broker, name: &str, subject: &str, group: Option<&str>) {
@@ -77,7 +76,7 @@ async fn a_message_on_a_subject_is_stored_once_in_every_partition_that_listens_t
     assert!(connection.stored().await.is_empty());
     assert!(connection.publisher.reaches("w.a") && !connection.publisher.reaches("absent"));
 
-    let mut subscription = broker.subscribe(Authorized::internal(reading("wild", 0))).await.unwrap();
+    let mut subscription = broker.reading().subscribe(Authorized::internal(reading("wild", 0))).await.unwrap();
     let first = subscription.next().await.unwrap().remove(0);
     let headers: Vec<_> = first.headers.iter().map(|header| (&header.name[..], &header.value[..])).collect();
     assert_eq!(headers, [(&b"subject"[..], &b"w.a"[..]), (b"reply", b"inbox")]);
@@ -133,7 +132,7 @@ async fn listening(listeners: &Listeners) -> (Vec<StreamId>, Vec<Listener>) {
 async fn an_observer_of_the_listeners_hears_which_partitions_begin_and_cease_to_listen() {
     let broker = start(&MemoryVolume::new()).await;
     create_on(&broker, "first", "first", None).await;
-    let listeners = broker.listeners();
+    let listeners = broker.publishing().listeners();
     let (_, first) = listening(&listeners).await;
     assert_eq!(first.len(), 1);
     let mut publisher = ListenerPublisher::new(broker.clone());
@@ -205,7 +204,7 @@ async fn with_an_audience_a_message_for_one_partition_is_heard_by_all_on_its_sub
     create_on(&broker, "two", "w.*", None).await;
     assert_eq!(publish_ok(&broker, "one", 0, "alone").await, 0);
     let heard = Arc::new(Heard::default());
-    broker.attach(heard.clone());
+    broker.publishing().attach(heard.clone());
     create_on(&broker, "three", "w.a", Some("g")).await;
     create_on(&broker, "four", "w.a", Some("g")).await;
     assert_eq!(heard.take(), ["three led by a", "four led by a"]);
@@ -249,20 +248,20 @@ async fn an_inbox_is_told_what_each_partition_has_answered() {
     create_on(&broker, "two", "w.*", None).await;
     let inbox =
         |ack_policy| AckInbox { inbox: "acks".to_owned(), correlation_id: String::new(), subject: None, ack_policy };
-    assert!(broker.acks_to(inbox(AckPolicy::All)).is_none(), "no audience with inboxes is attached yet");
+    assert!(broker.publishing().acks_to(inbox(AckPolicy::All)).is_none(), "no audience with inboxes is attached yet");
     let heard = Arc::new(Heard::default());
-    broker.attach(heard.clone());
+    broker.publishing().attach(heard.clone());
 
     let (reply, outcome) = PublishReply::one();
     let request = to("one", 0, "value");
-    broker.publish_with_acks(Authorized::internal(request), reply, Some(inbox(AckPolicy::All))).await;
+    broker.publishing().publish_with_acks(Authorized::internal(request), reply, Some(inbox(AckPolicy::All))).await;
     outcome.await.unwrap().unwrap();
     assert_eq!(told(&heard).await, ["acks: one Some(0)", "acks: two Some(0)", "w.a: value"]);
 
     let message = PublishToSubject { subject: "w.a".to_owned(), message: message("value"), ack_policy: AckPolicy::All };
     let (reply, _outcome) = SubjectReply::one();
-    let reply = reply.with_acks(broker.acks_to(inbox(AckPolicy::All)));
-    broker.publish_to_subject(Authorized::internal(message), reply, None).await;
+    let reply = reply.with_acks(broker.publishing().acks_to(inbox(AckPolicy::All)));
+    broker.publishing().publish_to_subject(Authorized::internal(message), reply, None).await;
     assert_eq!(told(&heard).await, ["acks: one Some(1)", "acks: two Some(1)", "w.a: value"]);
     stop(broker).await;
 }
@@ -275,7 +274,7 @@ async fn a_pipelining_publisher_is_heard_like_any_other() {
     }
     create_on(&broker, "beside", "shared", None).await;
     let heard = Arc::new(Heard::default());
-    broker.attach(heard.clone());
+    broker.publishing().attach(heard.clone());
     let mut publisher = Publisher::new(broker.clone());
     let mut outcomes = Vec::new();
     for (stream, value) in [("alone", "1"), ("alone", "2"), ("unheard", "3"), ("shared", "4"), ("shared", "5")] {

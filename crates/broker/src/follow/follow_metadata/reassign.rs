@@ -8,7 +8,7 @@ use liftbridge_types::BrokerId;
 
 use super::alter::alter;
 use crate::node::Node;
-use crate::read::read_ahead;
+use crate::own_streams::read_ahead;
 use crate::streams::{LocalPartition, LocalStream, replica_assignment};
 
 /// Carries out that partitions of one stream have other leaders, replicas or in-sync replicas. Each replica takes its
@@ -71,9 +71,7 @@ async fn place(
         let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
         partition.note_seats(replica_assignment(agreed));
         if partition.leading_replica().is_none() {
-            let partition = (stream.id, partition.route().partition);
-            node.group_readers.send_away(partition);
-            node.cursors.forget(partition);
+            node.group_readers.send_away((stream.id, partition.route().partition));
         } else {
             read_ahead(node, stream, partition);
         }

@@ -78,7 +78,7 @@ async fn create(broker: &Broker, name: &str) {
         replication_factor: ReplicationFactor::Count(1),
         overrides: SettingOverrides::default(),
     };
-    broker.create_stream(Authorized::internal(request)).await.unwrap();
+    broker.streams().create_stream(Authorized::internal(request)).await.unwrap();
 }
 
 /// Creates a stream with a message in it. A stream without messages has no files.
@@ -87,12 +87,12 @@ async fn create_with_message(broker: &Broker, name: &str) {
     let (reply, outcome) = PublishReply::one();
     let (message, ack_policy) = (Message::default(), AckPolicy::All);
     let request = Publish::new(name.into(), 0, message, ack_policy);
-    broker.publish(Authorized::internal(request), reply).await;
+    broker.publishing().publish(Authorized::internal(request), reply).await;
     outcome.await.expect("a reply is answered even when it is dropped").unwrap();
 }
 
 async fn delete(broker: &Broker, name: &str) {
-    broker.delete_stream(Authorized::internal(DeleteStream { name: name.to_owned() })).await.unwrap();
+    broker.streams().delete_stream(Authorized::internal(DeleteStream { name: name.to_owned() })).await.unwrap();
 }
 
 /// Creates and deletes a stream whose files cannot be removed. Then makes enough changes for another snapshot.
@@ -156,7 +156,7 @@ async fn a_broker_starts_on_a_full_disk_and_deletes_there() {
     stop(broker).await;
     volume.limit_free_bytes(Some(0));
     let broker = start(&volume).await;
-    assert!(broker.describe_stream(&Authorized::internal(()), "orders").is_some());
+    assert!(broker.admin().describe_stream(&Authorized::internal(()), "orders").is_some());
     volume.limit_free_bytes(Some(0));
     delete(&broker, "orders").await;
     assert_eq!(volume.list_directories("streams").unwrap(), Vec::<String>::new());

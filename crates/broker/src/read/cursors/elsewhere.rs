@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_groups::cursors::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 use liftbridge_metadata_raft::{LogIndex, PARTITIONS_PER_STREAM_MAX};
 use liftbridge_types::{BrokerId, PartitionId, StreamId, group_of_cursor};
 use tokio::time::Instant;
 
-use super::of_groups::CATCHING_UP_PATIENCE;
-use super::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 use crate::broker::CursorCalls;
+use crate::cluster::CATCHING_UP_PATIENCE;
 use crate::peers::PeerError;
 use crate::peers::calls::ForKeeper;
 use crate::streams::CURSORS;

@@ -8,30 +8,31 @@
 //! No position stays beyond the end of its partition for long. A new position is compared with the end. A position
 //! that is beyond the end because files were lost is corrected when the group begins to read.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use liftbridge_auth::Authorized;
+use liftbridge_commitlog::kafka_offset;
+use liftbridge_groups::cursors::{
+    CursorError, CursorName, Cursors, GroupPlace, PartitionExtent, PositionCorrection, SetCursor,
+};
+use liftbridge_groups::view::GroupView;
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, cursor_of_group, group_of_cursor};
 
-use super::group_place::GroupPlace;
-use super::partition::PATIENCE;
-use super::{CursorError, CursorHome, CursorName, SetCursor};
+use super::Decided;
 use crate::broker::CursorCalls;
-use crate::peers::calls::{AskExtent, PartitionExtent, PositionCorrection, StoredPosition};
-
+use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::peers::calls::{AskExtent, StoredPosition};
 use crate::streams::{CURSORS, LocalStream};
 
 /// The extent of a partition that does not exist.
 const NOTHING: PartitionExtent = PartitionExtent { log_end: Offset::ZERO, given: None };
-/// How long a position waits until this server knows its stream.
-pub(super) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The positions of groups that one broker keeps.
 #[derive(Debug, Default)]
 pub(crate) struct KeptPositions {
-    /// Each is the offset of the next message.
-    pub(crate) positions: Vec<(String, GroupPlace, Offset)>,
+    /// The groups by id, without their members.
+    pub(crate) groups: BTreeMap<String, GroupView>,
     /// For each partition of `__cursors`, whether all its positions are among them.
     is_read: Vec<bool>,
 }
@@ -80,8 +81,7 @@ impl CursorCalls<'_> {
         sees: impl Fn(&str) -> bool,
         count_max: usize,
     ) -> Result<Vec<String>, CursorError> {
-        let place = self.place_numbered(cursors_partition).await?;
-        let groups = place.cursors.keeper().groups(after);
+        let groups = self.look(cursors_partition, |cursors| cursors.groups(after)).await?;
         Ok(groups.into_iter().filter(|group| sees(group)).take(count_max).collect())
     }
 
@@ -97,8 +97,7 @@ impl CursorCalls<'_> {
         group: &str,
         count_max: usize,
     ) -> Result<Vec<GroupPlace>, CursorError> {
-        let place = self.place_numbered(cursors_partition).await?;
-        let places = place.cursors.keeper().places(group);
+        let places = self.look(cursors_partition, |cursors| cursors.places(group)).await?;
         Ok(places.into_iter().take(count_max).collect())
     }
 
@@ -107,24 +106,27 @@ impl CursorCalls<'_> {
         let (streams, mut kept) = (&self.node.replicas.streams, KeptPositions::default());
         let Some(cursors) = streams.get(CURSORS.name) else { return kept };
         kept.is_read = vec![false; cursors.partitions.len()];
+        let mut room = count_max;
         for (led, is_read) in cursors.partitions.iter().zip(&mut kept.is_read) {
-            if led.leading_replica().is_none() {
-                continue;
+            let gather = |cursors: &Cursors| {
+                Vec::from_iter(cursors.positions(|name| streams.get(name).map(|stream| stream.id)).take(room))
+            };
+            let Ok(positions) = self.look(led.route().partition, gather).await else { continue };
+            room -= positions.len();
+            *is_read = room > 0;
+            for (group, GroupPlace { stream, partition }, next) in positions {
+                kept.groups.entry(group).or_default().place(&stream, partition, kafka_offset(next));
             }
-            let Ok(place) = self.place_numbered(led.route().partition).await else { continue };
-            let keeper = place.cursors.keeper();
-            let found = keeper.positions(|name| streams.get(name).map(|stream| stream.id));
-            kept.positions.extend(found.take(count_max - kept.positions.len()));
-            *is_read = kept.positions.len() < count_max;
         }
         kept
     }
 
-    /// This partition of `__cursors`, with all committed records taken in.
-    async fn place_numbered(self, cursors_partition: PartitionId) -> Result<CursorHome, CursorError> {
-        let place = self.place(|_| usize::try_from(cursors_partition.get()).unwrap_or(usize::MAX)).await?;
-        place.cursors.catch_up(&place.replica).await?;
-        Ok(place)
+    /// Looks at the committed cursors in this partition of `__cursors`.
+    async fn look<T>(self, partition: PartitionId, look: impl FnOnce(&Cursors) -> T) -> Result<T, CursorError> {
+        if partition.get() as usize >= self.partition_count().await? {
+            return Err(CursorError::NoStream);
+        }
+        self.ask(partition, |cursors| Decided { result: Ok(look(cursors)), waits: false }).await
     }
 
     /// Finds and stores the position at which a group begins to read a partition that this broker leads.
@@ -134,44 +136,23 @@ impl CursorCalls<'_> {
             return StoredPosition::Nowhere;
         }
         let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
-        match self.keeper_of(&name) {
-            Some((keeper, _)) if keeper == self.node.member.id => self.correct_position_here(correction).await,
-            Some((keeper, _)) => {
-                self.node.member.peers.ask(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
-            }
-            None => StoredPosition::Unknown,
-        }
+        let Some((keeper, _)) = self.keeper_of(&name) else { return StoredPosition::Unknown };
+        self.node.member.ask(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
     }
 
     /// The same, on the server that keeps the position.
     pub(crate) async fn correct_position_here(self, correction: PositionCorrection) -> StoredPosition {
         self.node.member.agreement.catch_up_to(LogIndex::new(correction.stream.get()), CATCHING_UP_PATIENCE).await;
         let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
-        let correcting = tokio::time::timeout(PATIENCE, self.correct_cursor(&name, &correction));
-        match correcting.await {
-            Ok(Ok(position)) => position,
-            Ok(Err(error)) => {
+        let beginning =
+            |cursors: &mut Cursors| Decided::about(&name, cursors.begin_reading(&name, &correction), cursors);
+        match async { self.ask(self.home_of(&name).await?, beginning).await }.await {
+            Ok(next) => StoredPosition::Next(next),
+            Err(error) => {
                 tracing::debug!(group = %correction.group, %error, "the position where a group begins was not written down");
                 StoredPosition::Unknown
             }
-            Err(_) => StoredPosition::Unknown,
         }
-    }
-
-    async fn correct_cursor(
-        self,
-        name: &CursorName,
-        correction: &PositionCorrection,
-    ) -> Result<StoredPosition, CursorError> {
-        let place = self.place_of(name).await?;
-        let turn = place.cursors.turn(name.key()).await;
-        place.cursors.catch_up(&place.replica).await?;
-        let begun = place.cursors.keeper().begin(name, correction);
-        let (next, message) = begun.inspect_err(|error| self.note_if_full(error, correction.owner.as_ref()))?;
-        if let Some(message) = message {
-            self.store_cursor(&place, turn, message).await?;
-        }
-        Ok(StoredPosition::Next(next))
     }
 
     fn name_of(self, correction: &PositionCorrection) -> Option<CursorName> {
@@ -186,16 +167,6 @@ impl CursorCalls<'_> {
     /// The extent of a partition, from its leader; `None` if it does not answer.
     async fn extent_of(self, stream: &LocalStream, id: PartitionId, group: Option<GroupId>) -> Option<PartitionExtent> {
         let Some(partition) = stream.partition(id) else { return Some(NOTHING) };
-        match partition.leader()? {
-            leader if leader == self.node.member.id => self.node.led_extent((stream.id, id), group.as_ref()),
-            leader => self
-                .node
-                .member
-                .peers
-                .ask(&leader, AskExtent { stream: stream.id, partition: id, group })
-                .await
-                .ok()
-                .flatten(),
-        }
+        self.node.member.ask(&partition.leader()?, AskExtent { stream: stream.id, partition: id, group }).await.ok()?
     }
 }

@@ -8,7 +8,8 @@ use liftbridge_types::Subject;
 
 use crate::config::CursorsConfig;
 use crate::node::Node;
-use crate::streams::{CURSORS, InternalStream, make_own_stream};
+use crate::own_streams::make_own_stream;
+use crate::streams::{CURSORS, InternalStream};
 
 /// The pause after a failed attempt to create the stream.
 const RETRY: Duration = Duration::from_secs(1);

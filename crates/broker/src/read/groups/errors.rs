@@ -63,34 +63,6 @@ classes!(LeaveGroupError, metadata Metadata {
     Self::Refused(_) => WrongState.because("rejected"),
 });
 
-/// Why a consumer did not get its assignment.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum FetchAssignmentsError {
-    /// The group does not exist.
-    #[error("consumer group does not exist")]
-    GroupNotFound,
-    /// Another broker coordinates the group, or none does.
-    #[error("broker is not the consumer group coordinator")]
-    NotCoordinator,
-    /// The group has changed since, or this broker does not know of the change yet.
-    #[error("client-provided group epoch differs from broker group epoch")]
-    OtherEpoch,
-    /// The consumer has not joined, or was put out because it was silent for too long.
-    #[error("consumer is not a member of the consumer group")]
-    NotInGroup,
-    /// The server is stopping.
-    #[error("server is shutting down")]
-    ShuttingDown,
-}
-
-classes!(FetchAssignmentsError {
-    Self::GroupNotFound => NotFound.because("no-group"),
-    Self::NotCoordinator => NotLeader.because("not-coordinator"),
-    Self::OtherEpoch => WrongState.because("other-epoch"),
-    Self::NotInGroup => WrongState.because("not-in-group"),
-    Self::ShuttingDown => Unavailable.because("shutting-down"),
-});
-
 /// Why a report about a coordinator does not count.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ReportCoordinatorError {

@@ -4,42 +4,16 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Owner;
-use liftbridge_metadata_raft::{ClusterState, Group, LogIndex, Stream};
+use liftbridge_groups::cursors::PositionCorrection;
+use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{Partition, StartPosition, SubscribeError};
-use liftbridge_types::{Offset, PartitionId, StreamId};
+use liftbridge_types::{Offset, PartitionId};
 
 use super::CATCHING_UP_PATIENCE;
 use crate::broker::GroupCalls;
-use crate::peers::calls::{PositionCorrection, StoredPosition};
+use crate::peers::calls::StoredPosition;
 use crate::requests::GroupReader;
 use crate::streams::LocalStream;
-
-impl GroupReader {
-    /// Whether the consumer has been a member ever since the epoch that it knows. A consumer that was put out and
-    /// has joined again counts as another member: others may have read its partitions, and the group may have been
-    /// moved.
-    pub fn has_stayed(&self, group: Option<&Group>) -> bool {
-        let member = group.and_then(|group| group.members.get(&self.consumer));
-        member.is_some_and(|member| member.joined_at <= self.epoch)
-    }
-
-    /// Whether the stream existed in the group's epoch that the consumer knows.
-    pub fn has_heard_of(&self, stream: StreamId) -> bool {
-        stream.get() <= self.epoch.get()
-    }
-
-    /// Whether the consumer has to read this partition according to `state`, and has been a member all the time.
-    /// Refuses a consumer that names a later epoch than `state` has. Also refuses one that does not know of the
-    /// stream yet: it would begin at its position in an earlier stream of the same name.
-    pub fn is_assigned(&self, state: &ClusterState, stream: &str, partition: PartitionId) -> bool {
-        let group = state.groups().get(self.group.as_str()).filter(|group| self.epoch <= group.epoch);
-        let is_known = |stream: &Arc<Stream>| self.has_heard_of(stream.id);
-        let group = group.filter(|group| self.has_stayed(Some(group)));
-        let group = group.filter(|_| state.streams().get(stream).is_some_and(is_known));
-        let reader = group.and_then(|group| group.assignment.reader(stream, partition));
-        reader == Some(&self.consumer)
-    }
-}
 
 impl GroupCalls<'_> {
     /// Refuses a consumer that is not a member of the group, or that does not have to read the partition. If the

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
+use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
 
 use crate::node::Node;
-use crate::peers::calls::UnreadPartitions;
 
 /// How many times in a consumer's timeout the leader looks for partitions that are not read.
 const LOOKS_PER_TIMEOUT: u32 = 3;
@@ -89,9 +89,7 @@ async fn tell(node: &Node, unread: UnreadPartitions) {
     let Some(coordinator) = coordinator else { return };
     tracing::info!(group = %unread.group, partitions = unread.partitions.len(),
         "partitions are not read by the consumers that they are assigned to, and are assigned to them anew");
-    if coordinator == node.member.id {
-        node.coordinator.hear_of_unread(unread);
-    } else if let Err(error) = node.member.peers.ask(&coordinator, unread).await {
+    if let Err(error) = node.member.ask(&coordinator, unread).await {
         tracing::debug!(%error, "a coordinator was not told which partitions are not read");
     }
 }

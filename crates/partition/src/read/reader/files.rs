@@ -7,12 +7,13 @@ use std::task::{Context, Poll};
 
 use liftbridge_commitlog::{Batch, BatchError, ForwardReader, LogView, ReadError, ReverseReader};
 use liftbridge_types::Offset;
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle};
 
 use super::{Read, ReadFailure, Reader, chunk_of};
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::delivery::{Chunk, Form, READ_BYTES_MODEST};
+use crate::threads::spawn_blocking;
 use crate::turn::PeerEvent;
 
 /// One reader's use of the files.

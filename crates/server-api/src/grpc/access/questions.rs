@@ -62,7 +62,7 @@ impl ApiService {
         call: Call<v1::AccessStatusRequest>,
     ) -> Result<v1::AccessStatusResponse, Status> {
         let admitted = ask(&call.caller, Need::on_cluster(Action::ClusterStatus))?;
-        let standings = self.broker.access_standings(&admitted).await.into_iter();
+        let standings = self.broker.access().access_standings(&admitted).await.into_iter();
         let servers = standings
             .map(|(id, it)| v1::ServerAccess { id: id.to_string(), standing: it.map(convert::access_standing) });
         let state = self.gate.state();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_broker::{
-    FetchAssignments, GroupAssignment, GroupDescription, GroupMemberDescription, GroupTimeouts, JoinGroup, LeaveGroup,
+    FetchAssignments, GroupAssignment, GroupDescription, GroupTimeouts, JoinGroup, LeaveGroup, MemberView,
     ReportCoordinator,
 };
 use liftbridge_proto::{api, v1};
@@ -94,16 +94,9 @@ pub(crate) fn group_summary(described: GroupDescription) -> v1::GroupSummary {
 }
 
 /// The wire form of a member.
-pub(crate) fn group_member(described: GroupMemberDescription) -> v1::GroupMember {
-    let read = |(stream, partitions): (StreamName, Vec<PartitionId>)| v1::ReadPartitions {
-        stream: stream.as_str().to_owned(),
-        partitions: partitions.into_iter().map(PartitionId::to_wire).collect(),
-    };
-    v1::GroupMember {
-        id: described.id.as_str().to_owned(),
-        streams: described.streams.iter().map(|stream| stream.as_str().to_owned()).collect(),
-        partitions: described.partitions.into_iter().map(read).collect(),
-    }
+pub(crate) fn group_member(MemberView { id, streams, partitions }: MemberView) -> v1::GroupMember {
+    let partitions = partitions.into_iter().map(|(stream, partitions)| v1::ReadPartitions { stream, partitions });
+    v1::GroupMember { id, streams, partitions: partitions.collect() }
 }
 
 /// The answer about a consumer group that does not exist. It names the server that answers as coordinator. Existing

@@ -9,7 +9,7 @@ use crate::broker::tests::activity::{PUBLISHED, of_streams};
 async fn shown(broker: &Broker) -> Vec<String> {
     let request = Subscribe { read_isr_replica: true, ..reading("__activity", 0) };
     let mut values = Vec::new();
-    if let Ok(mut subscription) = broker.subscribe(Authorized::internal(request)).await {
+    if let Ok(mut subscription) = broker.reading().subscribe(Authorized::internal(request)).await {
         while let Ok(records) = subscription.next().await {
             values.extend(records.iter().map(|record| String::from_utf8_lossy(&record.value).into_owned()));
         }

@@ -40,3 +40,14 @@ async fn a_follower_whose_disk_gets_full_is_not_waited_for_by_the_next_publish()
     cluster.until("all are in sync again", |broker| in_sync(broker, "orders") == 3).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_whose_metadata_log_fails_has_to_stop() {
+    let cluster = Cluster::of(3).await;
+    cluster.volumes[2].fail_syncs(Some(std::io::ErrorKind::Other));
+    // Any command makes the server sync its log, whatever its outcome is.
+    let _ = cluster.brokers[0].node.member.agreement.agree(crate::Command::RebalanceReplicas).await;
+    let reason = tokio::time::timeout(Duration::from_secs(30), cluster.brokers[2].expelled()).await;
+    assert!(reason.expect("it stops").contains("cannot sync"));
+    cluster.stop().await;
+}

@@ -5,7 +5,7 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 use super::*;
 use crate::broker::tests::cursors::{KEPT, fetch, plant, set};
 use crate::broker::tests::groups::{assigned, join};
-use crate::read::{CursorName, FetchAssignmentsError};
+use crate::{CursorName, FetchAssignmentsError};
 
 /// A cluster that keeps cursors, with one replica of each partition on every broker.
 async fn cluster() -> Cluster {
@@ -144,7 +144,7 @@ async fn a_position_beyond_the_end_is_found_wherever_it_is_kept() {
         let reader = GroupReader { group, consumer: ConsumerId::new("a").unwrap(), epoch };
         let (start, stop) = (StartPosition::Offset(8), StopPosition::OnCancel);
         let subscribe = Subscribe { start, stop, group: Some(reader), ..reading("orders", partition) };
-        let subscription = leader.subscribe(Authorized::internal(subscribe)).await.unwrap();
+        let subscription = leader.reading().subscribe(Authorized::internal(subscribe)).await.unwrap();
         assert_eq!(subscription.moved_to(), Some(Offset::ZERO));
         let fetched = anywhere(&cluster, &absent, async |broker| fetch(broker, "__group:g", partition).await).await;
         assert_eq!(fetched, -2);

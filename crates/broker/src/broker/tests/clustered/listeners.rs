@@ -20,7 +20,7 @@ async fn a_message_that_comes_under_a_lost_leadership_is_not_stored_even_if_the_
     cluster.create_on_all("orders").await;
     let lost = cluster.leader(&cluster.brokers[0], "orders").unwrap();
     let old = cluster.brokers.iter().find(|broker| *broker.id() == lost).unwrap();
-    let listeners = old.listeners();
+    let listeners = old.publishing().listeners();
     let listens = |_: &Broker| listeners.stream("orders").is_some_and(|stream| !listeners.of(stream).is_empty());
     cluster.until("it listens", listens).await;
     let stream = listeners.stream("orders").unwrap();

@@ -25,10 +25,10 @@ async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
     for broker in &cluster.brokers {
         for read_isr_replica in [false, true] {
             let request = Subscribe { read_isr_replica, ..reading("orders", 0) };
-            let refused = broker.subscribe(Authorized::internal(request)).await.map(drop);
+            let refused = broker.reading().subscribe(Authorized::internal(request)).await.map(drop);
             assert_eq!(refused, Err(SubscribeError::NotLeader));
         }
-        let described = broker.describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
         assert_eq!(described, Err(DescribeError::NotLeader));
     }
     cluster.network.loses_partitions.store(false, Ordering::SeqCst);
@@ -43,7 +43,7 @@ async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
 async fn begin(broker: &Broker, offset: i64) -> Result<(), SubscribeError> {
     let (start, stop) = (StartPosition::Offset(offset), StopPosition::OnCancel);
     let request = Subscribe { start, stop, read_isr_replica: true, ..reading("orders", 0) };
-    broker.subscribe(Authorized::internal(request)).await.map(drop)
+    broker.reading().subscribe(Authorized::internal(request)).await.map(drop)
 }
 
 /// A replica that is cut off takes itself for in sync for a while.

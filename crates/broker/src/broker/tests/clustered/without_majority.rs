@@ -30,7 +30,7 @@ async fn stopped() -> (Cluster, BrokerId) {
 
 /// The brokers that this one names to clients.
 fn listed(by: &Broker) -> Vec<BrokerId> {
-    by.describe_brokers(&internal()).into_iter().map(|broker| broker.id).collect()
+    by.admin().describe_brokers(&internal()).into_iter().map(|broker| broker.id).collect()
 }
 
 /// Asserts that the broker refuses every request that needs a leader, with this reason.
@@ -41,17 +41,18 @@ async fn assert_takes_nothing(broker: &Broker, why: &NoMajority) {
     assert_eq!(publish_to_subject(broker, "orders", "x").await.unwrap_err(), no_leader_error);
     for name in ["orders", "made in the meantime"] {
         let from_replica = Subscribe { read_isr_replica: true, ..reading(name, 0) };
-        let read = broker.subscribe(Authorized::internal(from_replica)).await.map(drop);
+        let read = broker.reading().subscribe(Authorized::internal(from_replica)).await.map(drop);
         assert_eq!(read, Err(SubscribeError::NotLeader), "{name}");
     }
-    assert_eq!(broker.describe_partition(&internal(), "orders", 0).map(drop), Err(DescribeError::NotLeader));
+    assert_eq!(broker.admin().describe_partition(&internal(), "orders", 0).map(drop), Err(DescribeError::NotLeader));
 }
 
 /// Asserts that a change of the metadata is refused with this reason before the client's deadline.
 async fn assert_decides_nothing(broker: &Broker, why: &NoMajority) {
     let listens_until = tokio::time::Instant::now() + Duration::from_secs(1);
     let creating = broker.answering_by(Some(listens_until));
-    let refused = tokio::time::timeout_at(listens_until, creating.create_stream(Authorized::internal(stream("new"))));
+    let refused =
+        tokio::time::timeout_at(listens_until, creating.streams().create_stream(Authorized::internal(stream("new"))));
     let no_leader = MetadataUnavailable::NoLeader { why: Some(why.clone()) };
     assert_eq!(refused.await.expect("an answer in time"), Err(CreateStreamError::Metadata(no_leader)));
 }

@@ -1,0 +1,8 @@
+//! Changes of streams that clients ask for: creating, altering, pausing, resuming and deleting them.
+
+mod add_partitions;
+mod change_streams;
+mod new_replicas;
+mod resume_all;
+
+pub(crate) use change_streams::check_minimum;

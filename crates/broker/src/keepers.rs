@@ -1,0 +1,26 @@
+//! The state that this server keeps on internal streams. A new kind is a [`Machine`](liftbridge_keeper::Machine), a
+//! row in `streams/internal` and a field here.
+
+use std::sync::Arc;
+
+use liftbridge_groups::cursors::Cursors;
+use liftbridge_groups::kafka::{GroupRules, Groups};
+use liftbridge_keeper::{Keeper, SharedTables};
+
+use crate::config::BrokerConfig;
+
+#[derive(Debug)]
+pub(crate) struct Keepers {
+    pub(crate) cursors: Keeper<Cursors>,
+    pub(crate) kafka_groups: Keeper<Groups>,
+}
+
+impl Keepers {
+    pub(crate) fn new(config: &BrokerConfig, tables: &Arc<SharedTables>) -> Self {
+        let rules = GroupRules { record_bytes_max: config.message_bytes_max, ..config.kafka_groups.clone() };
+        Self {
+            cursors: Keeper::new(tables, |partition, _| Cursors::new(partition)),
+            kafka_groups: Keeper::new(tables, move |_, now| Groups::new(rules.clone(), now)),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The partitions of internal streams that this server leads, as the keepers use them.
+
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use liftbridge_keeper::{Keeper, KeeperError, LedLog, Machine, Shard};
+use liftbridge_partition::{Partition, Publish, PublishError, PublishOutcome, PublishReply};
+use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, Timestamp};
+use tokio::sync::oneshot;
+
+use crate::broker::{Broker, OwnStreamCalls};
+use crate::node::Node;
+use crate::publish::Burst;
+use crate::streams::{CURSORS, InternalStream, LocalPartition, LocalStream};
+
+impl OwnStreamCalls<'_> {
+    /// The machine of a partition of `table`, if this server leads it. Resumes the partition if it is paused.
+    pub(crate) async fn kept<M: Machine>(
+        self,
+        keeper: &Keeper<M>,
+        table: InternalStream,
+        id: PartitionId,
+    ) -> Result<Arc<Shard<M>>, KeeperError> {
+        let member = &self.node.member;
+        let stream =
+            self.node.replicas.streams.get(table.name).filter(|_| member.has_opened() && member.owns(table.name));
+        let stream = stream.ok_or(KeeperError::NotLeader)?;
+        let log = stream.partition(id).and_then(|it| OwnLog::of(self.node, it)).filter(OwnLog::is_led);
+        let log = log.ok_or(KeeperError::NotLeader)?;
+        if log.replica.is_pausing() {
+            let resumed = self.broker.streams().resume(&stream, id).await;
+            resumed.map_err(|error| KeeperError::Write(error.translate(PublishError::Resume, |_| None)))?;
+        }
+        Ok(keeper.shard(log))
+    }
+}
+
+/// Begins to load a partition of `__cursors` that this server leads or is about to lead. Then the first request for a
+/// cursor does not have to wait for that.
+pub(crate) fn read_ahead(node: &Arc<Node>, stream: &LocalStream, partition: &Arc<LocalPartition>) {
+    if stream.name.as_str() == CURSORS.name
+        && let Some(log) = OwnLog::of(node, partition).filter(|log| !log.replica.is_paused())
+    {
+        node.keepers.cursors.shard(log);
+    }
+}
+
+/// A partition of an internal stream, for one leadership. Such a stream is never deleted.
+#[derive(Debug)]
+struct OwnLog {
+    node: Weak<Node>,
+    partition: Arc<LocalPartition>,
+    replica: Arc<Partition>,
+    epoch: LeaderEpoch,
+}
+
+impl OwnLog {
+    fn of(node: &Arc<Node>, partition: &Arc<LocalPartition>) -> Option<Self> {
+        let (epoch, replica) = (partition.leadership_here()?, Arc::clone(partition.leading_replica()?));
+        Some(Self { node: Arc::downgrade(node), partition: Arc::clone(partition), replica, epoch })
+    }
+}
+
+impl LedLog for OwnLog {
+    fn replica(&self) -> &Arc<Partition> {
+        &self.replica
+    }
+
+    fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    fn is_led(&self) -> bool {
+        self.node.upgrade().is_some_and(|node| node.member.lifecycle.is_running())
+            && self.partition.is_led_here_under(self.epoch)
+            && !self.replica.is_lapsed()
+    }
+
+    fn now(&self) -> Timestamp {
+        self.node.upgrade().map_or(Timestamp::EPOCH, |node| node.replicas.clock.now())
+    }
+
+    fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>> {
+        Box::pin(async move {
+            let (route, mut outcomes) = (self.partition.route(), Vec::with_capacity(messages.len()));
+            let (stream, mut messages) = (Arc::<str>::from(route.stream.as_str()), messages.into_iter().peekable());
+            while messages.peek().is_some() {
+                let mut burst = Burst::default();
+                while !burst.is_full()
+                    && let Some(message) = messages.next()
+                {
+                    let (reply, outcome) = PublishReply::one();
+                    outcomes.push(outcome);
+                    burst.push(
+                        Publish::new(Arc::clone(&stream), route.partition.to_wire(), message, AckPolicy::All),
+                        reply,
+                    );
+                }
+                // Without a broker, the dropped replies tell of an unknown outcome.
+                if let Some(node) = self.node.upgrade() {
+                    burst.hand_over(&Broker::of(node), &self.partition, Some(self.epoch)).await;
+                }
+            }
+            outcomes
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_auth::Authorized;
+    use liftbridge_commitlog::MemoryVolume;
+    use liftbridge_types::BrokerId;
+
+    use std::time::Duration;
+
+    use super::*;
+    use crate::config::BrokerConfig;
+    use crate::config::CursorsConfig;
+    use crate::requests::Shutdown;
+    use liftbridge_groups::cursors::{CursorName, SetCursor};
+
+    const PATIENCE: Duration = Duration::from_secs(5);
+
+    async fn start(volume: &MemoryVolume) -> Broker {
+        let config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
+        let cursors = CursorsConfig { partitions: 1, replicas: 1 };
+        Broker::start(BrokerConfig { cursors, ..config }).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_begins_to_lead_reads_the_stored_cursors_without_being_asked() {
+        let volume = MemoryVolume::new();
+        let broker = start(&volume).await;
+        let name = CursorName { cursor: "c".to_owned(), stream: "orders".to_owned(), partition: 0 };
+        let ada = liftbridge_auth::Owner::user("ada");
+        broker
+            .cursors()
+            .set_cursor(Authorized::by_gate(
+                SetCursor {
+                    name,
+                    position: 7,
+                    stream: None,
+                    reset: false,
+                    member: None,
+                    connection_id: None,
+                    owner: None,
+                },
+                &ada,
+            ))
+            .await
+            .unwrap();
+        broker.shutdown(Shutdown::Graceful(PATIENCE)).await;
+        let broker = start(&volume).await;
+        let owners = || Vec::from_iter(broker.node.keepers.cursors.table_uses().into_iter().map(|it| it.owner));
+        let is_read = async {
+            while owners().is_empty() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, is_read).await.expect("it is read ahead");
+        assert_eq!(owners(), [Some(ada)]);
+        broker.shutdown(Shutdown::Fast).await;
+    }
+}

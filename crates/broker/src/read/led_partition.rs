@@ -1,0 +1,164 @@
+//! A partition that this server leads, for the reads of one request.
+
+use std::sync::Arc;
+
+use liftbridge_auth::{Authorized, Owner};
+use liftbridge_commitlog::{TimeGoal, TimedOffset};
+use liftbridge_partition::{
+    Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
+};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
+use tokio::sync::futures::Notified;
+
+use crate::broker::{Broker, ReadCalls};
+use crate::streams::{Purpose, Target};
+
+/// Why this server cannot answer for a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotLed {
+    /// There is no such partition.
+    NotFound,
+    /// Another server leads it, or this one is not certain that it has all records.
+    NotLeader,
+}
+
+/// A partition whose leader was this server when it was looked up.
+#[derive(Clone, Debug)]
+pub struct LedPartition {
+    broker: Broker,
+    target: Target,
+    replica: Arc<Partition>,
+    owner: Option<Owner>,
+    /// The epoch of this leadership.
+    pub epoch: LeaderEpoch,
+}
+
+impl ReadCalls<'_> {
+    /// The partition, if this server leads it.
+    ///
+    /// # Errors
+    /// See [`NotLed`].
+    pub fn led(self, request: &Authorized<()>, stream: &str, partition: i32) -> Result<LedPartition, NotLed> {
+        let target = self.broker.publishing().asked_target(stream, partition).map_err(|error| match error {
+            // The stream is agreed on, and this server is about to open it.
+            _ if self.broker.agreed_partition(stream, partition).is_some() => NotLed::NotLeader,
+            PublishError::NoStream | PublishError::StreamNotFound { .. } | PublishError::PartitionNotFound { .. } => {
+                NotLed::NotFound
+            }
+            _ => NotLed::NotLeader,
+        })?;
+        let epoch = target.partition.leadership_here().ok_or(NotLed::NotLeader)?;
+        let replica = Arc::clone(target.partition.replica_for(Purpose::Answer).ok_or(NotLed::NotLeader)?);
+        Ok(LedPartition { broker: self.broker.clone(), target, replica, owner: request.owner().cloned(), epoch })
+    }
+}
+
+impl LedPartition {
+    /// Its stream and its number.
+    pub fn id(&self) -> (StreamId, PartitionId) {
+        (self.target.stream.id, self.target.id)
+    }
+
+    /// Whether this server still leads the partition under the same epoch, and no other server can.
+    pub fn is_still_led(&self) -> bool {
+        let Target { stream, partition, .. } = &self.target;
+        self.broker.node.member.lifecycle.is_running()
+            && partition.is_led_here_under(self.epoch)
+            && partition.replica_for(Purpose::Answer).is_some()
+            && self.broker.node.replicas.streams.get_by_id(stream.id).is_some()
+    }
+
+    /// The ends of its log, now.
+    pub fn status(&self) -> PartitionStatus {
+        self.replica.status()
+    }
+
+    /// Whether the high watermark has reached everything that an earlier leader may have shown to readers.
+    pub fn has_caught_up(&self) -> bool {
+        let seen = self.replica.published_state().seen();
+        seen.high_watermark >= seen.led_from
+    }
+
+    /// Becomes ready at the next commit or change of role. Call it before looking at the partition.
+    pub fn changed(&self) -> Notified<'_> {
+        self.replica.published_state().changed()
+    }
+
+    /// The end of what readers get now.
+    pub fn readable_end(&self) -> Offset {
+        self.replica.readable_end()
+    }
+
+    /// Whether there is anything to read from `start` on.
+    ///
+    /// # Errors
+    /// When the log does not have that offset. A client resets its position then, so only a leader that is certain of
+    /// its log says so.
+    pub fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
+        let status = self.status();
+        if !self.is_still_led() {
+            return Err(SubscribeError::NotLeader.into());
+        }
+        let is_in_log = (status.log_start..=status.log_end).contains(&start);
+        is_in_log.then(|| start < self.readable_end()).ok_or(ReadFailure::OutOfRange)
+    }
+
+    /// See [`Partition::read_batches`].
+    ///
+    /// # Errors
+    /// When the log cannot be read here.
+    pub async fn read(&self, start: Offset, bytes_max: usize, connection: u64) -> Result<ReadBatches, ReadFailure> {
+        self.resume().await?;
+        self.replica.read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref()).await
+    }
+
+    /// See [`Partition::wait_for_block`].
+    pub async fn wait_for_block(&self, offset: Offset, connection: u64) {
+        self.replica.wait_for_block(offset, ReadClient::Connection(connection)).await;
+    }
+
+    /// See [`Partition::pass_blocks`].
+    pub fn pass_blocks(&self, next: Offset, connection: u64) {
+        self.replica.pass_blocks(next, ReadClient::Connection(connection));
+    }
+
+    /// See [`Partition::archive_outage`].
+    pub fn archive_outage(&self) -> Option<String> {
+        self.replica.archive_outage()
+    }
+
+    /// Counts messages that a client gets.
+    pub fn count_delivered(&self, messages: u64, bytes: u64) {
+        self.replica.traffic().went_out(messages, bytes);
+    }
+
+    /// See [`Partition::find_by_client_time`].
+    ///
+    /// # Errors
+    /// When the log cannot be read here.
+    pub async fn find_by_time(&self, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
+        self.resume().await?;
+        self.replica.find_by_client_time(goal).await
+    }
+
+    /// See [`Partition::end_of_epoch`].
+    ///
+    /// # Errors
+    /// When the log cannot be read here.
+    pub async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<(Option<LeaderEpoch>, Offset), ReadFailure> {
+        self.resume().await?;
+        self.replica.end_of_epoch(epoch).await
+    }
+
+    /// Resumes a partition that has paused itself. One that an operator has paused stays paused.
+    async fn resume(&self) -> Result<(), SubscribeError> {
+        let Target { stream, id, .. } = &self.target;
+        if !self.replica.is_pausing() {
+            return Ok(());
+        }
+        if !self.broker.node.replicas.has_paused_itself(stream.name.as_str(), *id) {
+            return Err(SubscribeError::Paused);
+        }
+        self.broker.streams().resume(stream, *id).await.map_err(|_| SubscribeError::NotLeader)
+    }
+}

@@ -1,0 +1,70 @@
+//! Passes messages, and changes of links and of the lease, on to the partitions that they concern.
+
+use std::time::Duration;
+
+use liftbridge_partition::{LeaseChange, PartitionMessage, PeerEvent};
+use liftbridge_types::BrokerId;
+use tokio::time::Instant;
+
+use crate::streams::LocalReplicas;
+
+const ANSWERED_TOO_LATE: &str = "the controller answered too late";
+
+impl LocalReplicas {
+    /// Passes a message of another server on to its partition. Never blocks. A message about a partition that is not
+    /// here gets no answer: the metadata of one of the two servers is behind and will catch up.
+    pub(crate) fn on_partition_message(&self, from: &BrokerId, message: PartitionMessage) {
+        let PartitionMessage { stream, partition, message } = message;
+        if let Some(replica) = self.streams.replica(stream, partition) {
+            replica.hear(PeerEvent::Message { from: from.clone(), message });
+        }
+    }
+
+    /// The link to another server opened or closed. Never blocks.
+    pub(crate) fn on_link(&self, peer: &BrokerId, is_up: bool) {
+        self.tell_all(|| PeerEvent::Link { to: peer.clone(), is_up });
+    }
+
+    /// The session with the controller has lapsed. Other brokers may by now lead the partitions led here.
+    pub(crate) fn lapse(&self, why: &str) {
+        self.change_lease(LeaseChange::Lapsed, why);
+    }
+
+    /// The session with the controller lapses at `end` unless it is renewed before.
+    pub(crate) fn set_lease_end(&self, end: Option<Instant>) {
+        self.change_lease(LeaseChange::EndsAt(self.as_elapsed(end)), ANSWERED_TOO_LATE);
+    }
+
+    /// The session with the controller continues until `end`. `None` = it has no end, because there are no other
+    /// servers.
+    pub(crate) fn renew_lease(&self, end: Option<Instant>) {
+        self.change_lease(LeaseChange::RenewedUntil(self.as_elapsed(end)), ANSWERED_TOO_LATE);
+    }
+
+    fn as_elapsed(&self, end: Option<Instant>) -> Option<Duration> {
+        // Read the clock first: the time that passes between the two readings then shortens the lease.
+        let elapsed = self.clock.elapsed();
+        end.map(|end| elapsed.saturating_add(end.saturating_duration_since(Instant::now())))
+    }
+
+    /// `why` is logged if the lease lapses.
+    fn change_lease(&self, change: LeaseChange, why: &str) {
+        self.host.change_lease(change, |is_lapsed| {
+            self.tell_all(|| PeerEvent::Session);
+            if is_lapsed {
+                tracing::info!(why, "partitions with replicas elsewhere take no publishes here");
+            } else {
+                tracing::info!("the controller knows this broker: partitions led here take publishes");
+                self.opened.notify_waiters();
+            }
+        });
+    }
+
+    fn tell_all(&self, event: impl Fn() -> PeerEvent) {
+        for stream in self.streams.all() {
+            for replica in stream.replicas().filter(|replica| replica.is_replicated()) {
+                replica.hear(event());
+            }
+        }
+    }
+}

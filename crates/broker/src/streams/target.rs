@@ -1,0 +1,31 @@
+//! The partition that a request names.
+
+use std::sync::Arc;
+
+use liftbridge_partition::{Publish, PublishError, Writer};
+use liftbridge_types::{AckPolicy, PartitionId};
+
+use crate::streams::{LocalPartition, LocalStream};
+
+/// The partition that a message goes to, with its stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) stream: Arc<LocalStream>,
+    pub(crate) id: PartitionId,
+    pub(crate) partition: Arc<LocalPartition>,
+}
+
+impl Target {
+    /// Refuses a message that the partition cannot store in its present state.
+    pub(crate) fn admits(&self, writer: Writer, ack_policy: AckPolicy) -> Result<(), PublishError> {
+        if self.partition.is_readonly() {
+            return Err(PublishError::Readonly { partition: self.id });
+        }
+        self.stream.policy.admits(writer, ack_policy, self.id)
+    }
+
+    /// Whether a message is for this stream and partition.
+    pub(crate) fn is_of(&self, request: &Publish) -> bool {
+        self.id.to_wire() == request.partition && self.stream.name.as_str() == &*request.stream
+    }
+}

@@ -1,0 +1,248 @@
+//! Decides about the cursors in one partition of `__cursors`: which positions count, which members may still commit,
+//! and which record to store. The caller finds out the state of the stream and the group.
+//!
+//! Cursors that are being set are kept apart from the committed ones. So a question needs no commit, and is answered
+//! even while the disk is full.
+
+use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::Record;
+use liftbridge_keeper::{Effects, Machine, Refused, SharedTable, TableUse};
+use liftbridge_metadata_raft::LogIndex;
+use liftbridge_types::{Offset, PartitionId, StreamId, group_of_cursor};
+
+use super::circumstances::Circumstances;
+use super::errors::CursorError;
+use super::group_place::{GroupPlace, next_behind, place_before, place_of_key};
+use super::group_position;
+use super::index::{CursorIndex, MaybeLost};
+use super::record::{Cursor, Replay, message};
+use super::replaying::{ConnectionId, Replaying};
+use super::requests::{CursorName, PartitionExtent, PositionCorrection, SetCursor};
+use crate::members::GroupReader;
+
+/// The cursors of one partition.
+#[derive(Debug)]
+pub struct Cursors {
+    partition: PartitionId,
+    committed: CursorIndex,
+    /// The newest value of each cursor whose record is not committed yet. `None` = deleted.
+    unwritten: HashMap<Bytes, Option<Cursor>>,
+    replaying: Replaying,
+    effects: Effects<Infallible>,
+}
+
+impl Machine for Cursors {
+    type Answer = Infallible;
+
+    const TABLE: &'static SharedTable = &SharedTable {
+        label: "cursors",
+        name: "the memory for cursors in a partition of `__cursors`",
+        unit: "bytes",
+        remedy: "remove some with `liftbridge-admin cursors delete` or `groups delete`; the stream has their names and owners",
+    };
+    const LOAD_PATIENCE: Duration = Duration::from_secs(5);
+
+    fn replay(&mut self, record: &Record) -> Result<(), String> {
+        self.committed.take_in(record);
+        Ok(())
+    }
+
+    /// Requests for the keys that the damage may concern are refused from now on.
+    fn on_damage(&mut self, end: Offset) {
+        self.committed.pass_damage(end);
+    }
+
+    fn effects(&mut self) -> &mut Effects<Infallible> {
+        &mut self.effects
+    }
+
+    fn on_committed(&mut self) {
+        let waiting = self.effects.records.iter();
+        self.unwritten =
+            waiting.filter_map(|record| Some((record.key.clone()?, Cursor::decode(&record.value)))).collect();
+    }
+
+    fn rewind(&mut self) -> bool {
+        self.unwritten.clear();
+        true
+    }
+
+    fn table_use(&self) -> TableUse {
+        self.committed.table_use()
+    }
+}
+
+impl Cursors {
+    /// The machine of a partition without records.
+    pub fn new(partition: PartitionId) -> Self {
+        let (committed, unwritten, replaying, effects) = Default::default();
+        Self { partition, committed, unwritten, replaying, effects }
+    }
+
+    /// Whether the cursor has a record that is not committed. Otherwise no answer about it depends on a commit.
+    pub fn is_being_set(&self, name: &CursorName) -> bool {
+        !self.unwritten.is_empty() && self.unwritten.contains_key(&name.key())
+    }
+
+    fn newest(&self, key: &Bytes) -> Result<Option<Cursor>, MaybeLost> {
+        self.unwritten.get(key).map_or_else(|| self.committed.find(key), |cursor| Ok(*cursor))
+    }
+
+    /// Makes the record that sets or deletes a cursor, if its owner has room.
+    fn store(&mut self, key: Bytes, cursor: Option<Cursor>, client: Option<&Owner>) -> Result<(), CursorError> {
+        if !self.committed.has_room(&key, client) {
+            self.effects.refusals.push(Refused { table: Self::TABLE, owner: client.cloned() });
+            return Err(CursorError::Full { partition: self.partition });
+        }
+        let (value, owner) = (cursor.map(Cursor::encode).unwrap_or_default(), self.committed.owner_of(&key).or(client));
+        self.effects.records.push(message(key.clone(), value, owner));
+        self.unwritten.insert(key, cursor);
+        Ok(())
+    }
+
+    /// Whether this is the position of a consumer group that is being replayed: it was moved, and has not yet
+    /// reached the end that the partition had then.
+    pub fn is_replayed(&self, name: &CursorName) -> bool {
+        matches!(self.newest(&name.key()), Ok(Some(Cursor { replay: Some(_), .. })))
+    }
+
+    /// Notes that a client asks for a position on this connection. It may be about to replay.
+    pub fn note_asked(&mut self, name: &CursorName, connection_id: Option<ConnectionId>, around: &Circumstances<'_>) {
+        if let Some(connection_id) = connection_id.filter(|_| self.is_replayed(name)) {
+            self.replaying.note_asked(&name.key(), &connection_id, around.group.map(|group| group.epoch));
+        }
+    }
+
+    /// The position of a cursor; -1 = none. `reader` is the group member that wants to read on from there, if it
+    /// says so. It gets the newest position, which may [not be committed](Self::is_being_set) yet. Other clients get
+    /// the committed one.
+    ///
+    /// # Errors
+    /// If this broker does not know yet what the reader knows, or if the cursor's record may be damaged.
+    pub fn find(
+        &self,
+        name: &CursorName,
+        reader: Option<&GroupReader>,
+        around: &Circumstances<'_>,
+    ) -> Result<i64, CursorError> {
+        // Without this check, the position could be one in an earlier stream of the same name.
+        around.check_heard_of(reader.map(|reader| LogIndex::new(reader.epoch.get())))?;
+        let found = if reader.is_some() { self.newest(&name.key()) } else { self.committed.find(&name.key()) };
+        let found = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
+        Ok(found.filter(|cursor| cursor.is_of(around.stream)).map_or(-1, |cursor| cursor.position))
+    }
+
+    /// The ids of the consumer groups that have positions here, from the first one after `after`.
+    pub fn groups(&self, after: &str) -> BTreeSet<String> {
+        let groups = self.committed.keys().filter_map(place_of_key).filter(|(group, _)| *group > after);
+        groups.map(|(group, _)| group.to_owned()).collect()
+    }
+
+    /// The partitions in which the group has positions here, including those of deleted streams.
+    pub fn places(&self, group: &str) -> BTreeSet<GroupPlace> {
+        let places = self.committed.keys().filter_map(place_of_key).filter(|(owner, _)| *owner == group);
+        places.map(|(_, place)| place).collect()
+    }
+
+    /// The next message of each group in each partition. `id_of` finds the stream that has a name now.
+    pub fn positions(
+        &self,
+        id_of: impl Fn(&str) -> Option<StreamId>,
+    ) -> impl Iterator<Item = (String, GroupPlace, Offset)> {
+        self.committed.entries().filter_map(move |(key, cursor)| {
+            let (group, place) = place_of_key(key)?;
+            let is_present = cursor.is_of(Some(id_of(&place.stream)?));
+            is_present.then(|| (group.to_owned(), place, next_behind(cursor.position)))
+        })
+    }
+
+    /// Sets a cursor. `extent` is the end of the partition that the position is in, from its leader; `None` = the
+    /// leader did not answer.
+    ///
+    /// # Errors
+    /// If the cursor cannot be set, or not by this client.
+    pub fn set(
+        &mut self,
+        set: &SetCursor,
+        extent: Option<&PartitionExtent>,
+        around: &Circumstances<'_>,
+    ) -> Result<(), CursorError> {
+        let SetCursor { name, position, stream: read, reset, member, connection_id, owner } = set;
+        let named = [read.map(StreamId::get), member.as_ref().map(|member| member.epoch.get())];
+        around.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
+        // A client that has read a deleted stream cannot set a position in the new stream of that name.
+        let is_unheard_of = |member: &GroupReader| around.stream.is_some_and(|stream| !member.has_heard_of(stream));
+        if read.is_some_and(|read| around.stream != Some(read)) || member.as_ref().is_some_and(is_unheard_of) {
+            return Ok(());
+        }
+        let key = name.key();
+        let found = self.newest(&key);
+        let is_nowhere = matches!(found, Ok(None));
+        let stored = found.ok().flatten();
+        let present = stored.filter(|cursor| cursor.is_of(around.stream));
+        let next = match group_of_cursor(&name.cursor) {
+            Some(group) => {
+                let is_replayed = present.is_some_and(|present| present.replay.is_some());
+                let is_read = extent.is_some_and(|extent| extent.given.is_some());
+                let is_known = |connection_id| !is_replayed || self.replaying.is_known(&key, connection_id, is_read);
+                let is_known = *reset || member.is_some() || connection_id.as_ref().is_none_or(is_known);
+                group_position::follow(group, set, stored, extent, is_known, around)?
+            }
+            None => Some(Cursor { position: *position, stream: around.stream, replay: None }),
+        };
+        let is_there =
+            |next: &Cursor| present.is_some_and(|at| (at.position, at.replay) == (next.position, next.replay));
+        let Some(next) = next.filter(|next| !is_there(next)) else { return Ok(()) };
+        if *position == -1 && is_nowhere {
+            return Ok(());
+        }
+        self.store(key.clone(), Some(next).filter(|_| *position != -1), owner.as_ref())?;
+        match connection_id.as_ref().filter(|_| next.replay.is_some_and(|replay| !replay.begins)) {
+            Some(connection_id) => self.replaying.note_committed(&key, connection_id),
+            None => self.replaying.forget(&key),
+        }
+        Ok(())
+    }
+
+    /// Stores the message at which a consumer group begins to read a partition, and returns it. From then on, commits
+    /// of existing clients count for the group, and a member that takes over begins where this one began.
+    ///
+    /// # Errors
+    /// If the group's stored position may be damaged, or there is no room for a new one.
+    pub fn begin_reading(&mut self, name: &CursorName, beginning: &PositionCorrection) -> Result<Offset, CursorError> {
+        let PositionCorrection { log_end, goes_on_at, stream, ref owner, .. } = *beginning;
+        let key = name.key();
+        let present = self.newest(&key).map_err(|_| CursorError::DataLoss { partition: self.partition })?;
+        let present = present.filter(|cursor| cursor.is_of(Some(stream)));
+        let can_be = |present: &Cursor| log_end.is_none_or(|log_end| next_behind(present.position) <= log_end);
+        let (position, replay) = match present.filter(can_be) {
+            Some(Cursor { position, replay: Some(replay @ Replay { begins: true, .. }), .. }) => {
+                (position, Some(replay))
+            }
+            Some(present) => return Ok(next_behind(present.position)),
+            None => (place_before(goes_on_at), None),
+        };
+        let replay = replay.map(|replay| Replay { begins: false, ..replay });
+        self.store(key, Some(Cursor { position, stream: Some(stream), replay }), owner.as_ref())?;
+        Ok(next_behind(position))
+    }
+}
+
+impl Circumstances<'_> {
+    /// Refuses a request that refers to a newer change than this broker knows. The request may be right, so the
+    /// client has to try again.
+    fn check_heard_of(&self, named: Option<LogIndex>) -> Result<(), CursorError> {
+        match named.filter(|named| *named > self.agreed) {
+            Some(named) => Err(CursorError::Behind { named, agreed: self.agreed }),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

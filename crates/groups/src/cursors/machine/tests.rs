@@ -1,0 +1,138 @@
+use std::collections::BTreeMap;
+
+use liftbridge_metadata_raft::{Assignment, CoordinatorReports, Group, GroupMember};
+use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Message, Timestamp};
+
+use super::*;
+
+const STREAM: StreamId = StreamId::new(3);
+const AGREED: LogIndex = LogIndex::new(20);
+
+fn name() -> CursorName {
+    CursorName { cursor: "__group:g".to_owned(), stream: "orders".to_owned(), partition: 0 }
+}
+
+/// Group `g` as of epoch 12, with members as `id@epoch`.
+fn group(members: &[(&str, u64)]) -> Group {
+    let member = |(id, joined_at): &(&str, u64)| {
+        let joined_at = GroupEpoch::new(*joined_at);
+        (ConsumerId::new(id).unwrap(), GroupMember { streams: BTreeSet::new(), joined_at, timeout: None })
+    };
+    Group {
+        id: GroupId::new("g").unwrap(),
+        epoch: GroupEpoch::new(12),
+        coordinator: None,
+        coordinated_since: GroupEpoch::new(1),
+        members: members.iter().map(member).collect::<BTreeMap<_, _>>(),
+        assignment: Assignment::default(),
+        reports: CoordinatorReports::default(),
+    }
+}
+
+fn around(group: Option<&Group>) -> Circumstances<'_> {
+    Circumstances { agreed: AGREED, stream: Some(STREAM), group }
+}
+
+fn by(id: &str, epoch: u64) -> GroupReader {
+    let (group, consumer) = (GroupId::new("g").unwrap(), ConsumerId::new(id).unwrap());
+    GroupReader { group, consumer, epoch: GroupEpoch::new(epoch) }
+}
+
+/// Commits the records that wait. Returns whether there were any.
+fn store(keeper: &mut Cursors) -> bool {
+    let records = std::mem::take(&mut keeper.effects.records);
+    for Message { key, value, headers } in records.iter().cloned() {
+        keeper.replay(&Record { offset: Offset::ZERO, time: Timestamp::EPOCH, key, value, headers }).unwrap();
+    }
+    keeper.on_committed();
+    !records.is_empty()
+}
+
+/// Commits `position`, for a member or without naming one. Returns the group's position after that.
+fn commit(
+    keeper: &mut Cursors,
+    position: i64,
+    member: Option<GroupReader>,
+    members: &Group,
+) -> Result<i64, CursorError> {
+    let set = SetCursor {
+        name: name(),
+        position,
+        stream: Some(STREAM),
+        reset: false,
+        member,
+        connection_id: None,
+        owner: None,
+    };
+    let extent = PartitionExtent { log_end: Offset::new(100), given: None };
+    keeper.set(&set, Some(&extent), &around(Some(members)))?;
+    store(keeper);
+    keeper.find(&name(), None, &around(Some(members)))
+}
+
+#[test]
+fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if_it_is_refused() {
+    let (mut keeper, members) = (Cursors::new(PartitionId::default()), group(&[("a", 5)]));
+    assert_eq!(commit(&mut keeper, 4, Some(by("a", 5)), &members), Ok(4));
+    let around = around(Some(&members));
+    for position in [9, 7] {
+        let member = Some(by("a", 5));
+        let set =
+            SetCursor { name: name(), position, stream: None, reset: false, member, connection_id: None, owner: None };
+        keeper.set(&set, None, &around).unwrap();
+    }
+    assert_eq!(keeper.effects.records.len(), 1, "a group does not go back");
+    assert!(keeper.is_being_set(&name()));
+    assert_eq!((keeper.find(&name(), None, &around), keeper.find(&name(), Some(&by("a", 5)), &around)), (Ok(4), Ok(9)));
+    keeper.effects.records.clear();
+    assert!(keeper.rewind() && !keeper.is_being_set(&name()));
+    assert_eq!(commit(&mut keeper, 7, Some(by("a", 5)), &members), Ok(7));
+}
+
+#[test]
+fn a_member_that_was_put_out_commits_nothing_from_before_even_if_it_has_joined_again() {
+    let mut keeper = Cursors::new(PartitionId::default());
+    let both = group(&[("a", 5), ("b", 12)]);
+    assert_eq!(commit(&mut keeper, 4, Some(by("a", 5)), &both), Ok(4));
+    assert_eq!(commit(&mut keeper, 5, Some(by("a", 12)), &both), Ok(5), "the group has changed, and it has stayed");
+    let refused = |id: &str| CursorError::NotInGroup { consumer: ConsumerId::new(id).unwrap(), group: "g".to_owned() };
+    assert_eq!(commit(&mut keeper, 9, Some(by("b", 11)), &both), Err(refused("b")), "that was in its former life");
+    assert_eq!(commit(&mut keeper, 9, Some(by("c", 12)), &both), Err(refused("c")));
+    assert_eq!(commit(&mut keeper, 9, None, &both), Ok(9), "existing clients do not say who they are");
+}
+
+#[test]
+fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_wrong() {
+    let mut keeper = Cursors::new(PartitionId::default());
+    let members = group(&[("a", 5)]);
+    let behind = CursorError::Behind { named: LogIndex::new(21), agreed: AGREED };
+    assert_eq!(commit(&mut keeper, 4, Some(by("a", 21)), &members), Err(behind.clone()));
+    let newer = SetCursor {
+        name: name(),
+        position: 4,
+        stream: Some(StreamId::new(21)),
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+    };
+    assert_eq!(keeper.set(&newer, None, &around(Some(&members))), Err(behind.clone()));
+    assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
+}
+
+#[test]
+fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one() {
+    let mut keeper = Cursors::new(PartitionId::default());
+    let members = group(&[("a", 5)]);
+    let anew = Circumstances { stream: Some(StreamId::new(9)), ..around(Some(&members)) };
+    let mut commit = |epoch: u64| {
+        // The member has the new stream's id, but read the earlier stream.
+        let (stream, member) = (anew.stream, Some(by("a", epoch)));
+        let set =
+            SetCursor { name: name(), position: 4, stream, reset: false, member, connection_id: None, owner: None };
+        keeper.set(&set, None, &anew).unwrap();
+        store(&mut keeper)
+    };
+    assert!(!commit(8));
+    assert!(commit(9), "the group has changed with the stream");
+}

@@ -1,0 +1,283 @@
+//! All groups of one partition of `__kafka_groups`, with their timers and their memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::Record;
+use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
+use liftbridge_kafka_codec::{DecodeError, ErrorCode};
+use liftbridge_keeper::{Effects, Holdings, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
+use liftbridge_types::Header;
+
+use super::group::{Deferred, Group, Joiner, Phase, Step};
+use super::offsets::KeptOffset;
+use super::record::{Committed, GroupRecord, StoredGroup, owners_in};
+use super::room::{MEMORY, Room};
+use super::rules::GroupRules;
+
+/// The client that commits offsets. A client that is no member has the generation -1.
+#[derive(Clone, Copy, Debug)]
+pub struct Committer<'a> {
+    pub generation: i32,
+    pub member_id: &'a str,
+    pub instance_id: Option<&'a str>,
+    pub owner: Option<&'a Owner>,
+}
+
+/// An offset that an operator or a restore sets. `None` deletes it.
+#[derive(Clone, Debug)]
+pub(super) struct OffsetChange {
+    pub(super) group: String,
+    pub(super) place: (String, i32),
+    pub(super) committed: Option<Committed>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    group: Group,
+    /// Its place in `timers`. Heartbeats do not move it, so nothing may be due then.
+    timer: Option<Millis>,
+    holdings: Holdings,
+}
+
+#[derive(Debug)]
+pub struct Groups {
+    rules: GroupRules,
+    entries: BTreeMap<String, Entry>,
+    timers: BTreeSet<(Millis, String)>,
+    pub(super) holdings: Holdings,
+    now: Millis,
+    has_begun: bool,
+    pub(super) effects: Effects<Deferred>,
+}
+
+impl Machine for Groups {
+    type Answer = Deferred;
+
+    const TABLE: &'static SharedTable = &MEMORY;
+    const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+
+    /// After the loading, the groups are ahead of their records: members that join are in none.
+    fn replay(&mut self, Record { key, value, headers, .. }: &Record) -> Result<(), String> {
+        if self.has_begun {
+            return Ok(());
+        }
+        self.take_in(key.as_deref().unwrap_or_default(), value, headers).map_err(|error| error.to_string())
+    }
+
+    /// Starts the sessions and timers of the groups that the log had.
+    fn begin(&mut self, now: Millis) {
+        (self.now, self.has_begun) = (now, true);
+        for id in Vec::from_iter(self.entries.keys().cloned()) {
+            self.change(&id, |group, _| group.members.values_mut().for_each(|member| member.heard_at = now));
+        }
+    }
+
+    /// Ends the sessions, rebalances and groups that are due.
+    fn pass_time(&mut self, now: Millis) {
+        self.now = self.now.max(now);
+        while let Some((_, id)) = self.timers.first().filter(|(due, _)| *due <= self.now).cloned() {
+            self.change(&id, Group::pass_time);
+        }
+    }
+
+    fn deadline(&self) -> Option<Millis> {
+        self.timers.first().map(|(due, _)| *due)
+    }
+
+    fn effects(&mut self) -> &mut Effects<Deferred> {
+        &mut self.effects
+    }
+
+    fn table_use(&self) -> TableUse {
+        self.holdings.table_use(self.rules.bytes_max as u64)
+    }
+}
+
+impl Groups {
+    pub fn new(rules: GroupRules, now: Millis) -> Self {
+        let (entries, timers, holdings, effects) = Default::default();
+        Self { rules, entries, timers, holdings, now, has_begun: false, effects }
+    }
+
+    pub(super) fn take_in(&mut self, key: &[u8], value: &[u8], headers: &[Header]) -> Result<(), DecodeError> {
+        let (now, mut owners) = (self.now, owners_in(headers));
+        match GroupRecord::decode(key, value)? {
+            Some(GroupRecord::Group(id, stored)) => {
+                self.entry(&id).group.restore(stored.unwrap_or_else(StoredGroup::default), owners, now)
+            }
+            Some(GroupRecord::Offset(id, place, committed)) => {
+                let kept = committed.map(|committed| KeptOffset { committed, owner: owners.next().flatten() });
+                self.entry(&id).group.set_offset(place, kept);
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    pub fn get(&self, id: &str) -> Option<&Group> {
+        self.entries.get(id).map(|entry| &entry.group)
+    }
+
+    /// All groups, by id.
+    pub fn iter(&self) -> impl Iterator<Item = &Group> {
+        self.entries.values().map(|entry| &entry.group)
+    }
+
+    pub fn join(&mut self, request: &join_group::Request, joiner: &Joiner, ticket: Ticket) {
+        self.change_for(joiner.owner.as_ref(), &request.group_id, |group, step| {
+            group.join(request, joiner, ticket, step)
+        });
+    }
+
+    pub fn sync(&mut self, request: &sync_group::Request, owner: Option<&Owner>, ticket: Ticket) {
+        self.change_for(owner, &request.group_id, |group, step| group.sync(request, ticket, step));
+    }
+
+    pub fn heartbeat(&mut self, request: &heartbeat::Request) -> Result<(), ErrorCode> {
+        let group = &mut self.entries.get_mut(&request.group_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?.group;
+        group.hear((&request.member_id, request.group_instance_id.as_deref()), request.generation_id, self.now)?;
+        if group.phase == Phase::PreparingRebalance { Err(ErrorCode::REBALANCE_IN_PROGRESS) } else { Ok(()) }
+    }
+
+    /// Returns the outcome for each member, which is named by its id and its instance.
+    pub fn leave<'a>(&mut self, id: &str, members: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> Vec<ErrorCode> {
+        self.change(id, |group, step| {
+            members.map(|(member, instance)| ErrorCode::of(&group.leave(member, instance, step))).collect()
+        })
+    }
+
+    /// Returns the outcome for each offset.
+    pub fn commit(
+        &mut self,
+        id: &str,
+        Committer { generation, member_id, instance_id, owner }: Committer<'_>,
+        offsets: Vec<((String, i32), Committed)>,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        self.change_for(owner, id, |group, step| {
+            if generation >= 0 || group.phase != Phase::Empty {
+                group.hear((member_id, instance_id), generation, step.now)?;
+            }
+            // Members commit before they join again, so only the second half of a rebalance refuses commits.
+            if group.phase == Phase::CompletingRebalance {
+                return Err(ErrorCode::REBALANCE_IN_PROGRESS);
+            }
+            Ok(offsets
+                .into_iter()
+                .map(|(place, committed)| ErrorCode::of(&group.commit(place, committed, step)))
+                .collect())
+        })
+    }
+
+    /// Returns the outcome for each offset.
+    pub fn delete_offsets(&mut self, id: &str, places: Vec<(String, i32)>) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let subscribed = self.get(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?.subscribed_topics();
+        let subscribed = subscribed.ok_or(ErrorCode::NON_EMPTY_GROUP)?;
+        Ok(self.change(id, |group, step| {
+            places.into_iter().map(|place| ErrorCode::of(&group.delete_offset(place, &subscribed, step))).collect()
+        }))
+    }
+
+    /// Makes the changes without any check, as a restore needs it. Members wait for the offsets of a stream that is
+    /// being restored, and the offsets have fitted into the memory of the old cluster.
+    /// Each gets an owner at its next commit.
+    pub(super) fn store_offsets(&mut self, changes: Vec<OffsetChange>) {
+        for OffsetChange { group, place, committed } in changes {
+            let kept = committed.map(|committed| KeptOffset { committed, owner: None });
+            self.change(&group, |group, step| group.store_offset(place, kept, step));
+        }
+    }
+
+    /// Makes all of an operator's changes, or none. Deletes a group that is left without an offset that `counts`.
+    pub(super) fn move_offsets(
+        &mut self,
+        changes: Vec<OffsetChange>,
+        owner: Option<&Owner>,
+        counts: impl Fn(&str, &Committed) -> bool,
+    ) -> Result<(), ErrorCode> {
+        let (mut emptied, mut room, mut checked) = (BTreeSet::new(), self.room_of(owner), Vec::new());
+        let mut founded = BTreeSet::new();
+        for OffsetChange { group: id, place, committed } in changes {
+            let new = Group { id: id.clone(), ..Group::default() };
+            let group = self.get(&id).unwrap_or(&new);
+            if group.phase != Phase::Empty {
+                return Err(ErrorCode::NON_EMPTY_GROUP);
+            }
+            let Some(committed) = committed else {
+                emptied.insert(id.clone());
+                checked.push((id, place, None));
+                continue;
+            };
+            let is_there = !group.is_void() || !founded.insert(id.clone());
+            let has_room = is_there || group.room_for_itself("", &mut room).is_some();
+            let Some(held) = group.room_for_offset(&place, &committed, &mut room).filter(|_| has_room) else {
+                self.note_refusal(room);
+                return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+            };
+            checked.push((id, place, Some(KeptOffset { committed, owner: held.owner })));
+        }
+        for (id, place, kept) in checked {
+            self.change(&id, |group, step| group.store_offset(place, kept, step));
+        }
+        for id in emptied {
+            let has_offset = |group: &Group| group.offsets.iter().any(|((topic, _), it)| counts(topic, &it.committed));
+            if self.get(&id).is_some_and(|group| !has_offset(group)) {
+                self.change(&id, Group::delete);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn delete(&mut self, id: &str) -> Result<(), ErrorCode> {
+        if self.get(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?.phase != Phase::Empty {
+            return Err(ErrorCode::NON_EMPTY_GROUP);
+        }
+        self.change(id, Group::delete);
+        Ok(())
+    }
+
+    fn entry(&mut self, id: &str) -> &mut Entry {
+        let new = || Entry { group: Group { id: id.to_owned(), ..Group::default() }, ..Entry::default() };
+        self.entries.entry(id.to_owned()).or_insert_with(new)
+    }
+
+    fn room_of(&self, owner: Option<&Owner>) -> Room {
+        Room { owner: owner.cloned(), share: self.holdings.share(owner, self.rules.bytes_max as u64), refusal: None }
+    }
+
+    fn note_refusal(&mut self, Room { owner, refusal, .. }: Room) {
+        self.effects.refusals.extend(refusal.map(|table| Refused { table, owner }));
+    }
+
+    /// A change that takes no room.
+    fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Group, &mut Step<'_>) -> T) -> T {
+        self.change_for(None, id, change)
+    }
+
+    /// Changes a group, which need not exist. Then brings its timer and its memory up to date.
+    fn change_for<T>(
+        &mut self,
+        owner: Option<&Owner>,
+        id: &str,
+        change: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
+    ) -> T {
+        let Entry { mut group, timer, holdings } = std::mem::take(self.entry(id));
+        let mut step =
+            Step { now: self.now, room: self.room_of(owner), rules: &self.rules, effects: &mut self.effects };
+        let result = change(&mut group, &mut step);
+        let Step { room, .. } = step;
+        self.note_refusal(room);
+        self.holdings.remove_all(&holdings);
+        timer.map(|due| self.timers.remove(&(due, id.to_owned())));
+        if group.is_void() {
+            self.entries.remove(id);
+        } else {
+            let entry = Entry { timer: group.deadline(&self.rules), holdings: group.holdings(), group };
+            self.holdings.add_all(&entry.holdings);
+            self.timers.extend(entry.timer.map(|due| (due, id.to_owned())));
+            *self.entry(id) = entry;
+        }
+        result
+    }
+}

@@ -1,0 +1,15 @@
+//! Consumer groups of both kinds, and cursors. Nothing here has a clock, a socket or randomness.
+//!
+//! | room | job |
+//! |---|---|
+//! | [`cursors`] | the machine for `__cursors`: cursors, and the positions of Liftbridge's groups |
+//! | [`members`] | which members of Liftbridge's groups are alive; who reads what is agreed in the metadata |
+//! | [`kafka`] | the machine for `__kafka_groups`: members and offsets of Kafka's classic groups |
+//! | [`view`] | members and positions of either kind, for operators and for measuring the lag |
+//!
+//! The two protocols and their stored forms are separate, because their clients rely on each.
+
+pub mod cursors;
+pub mod kafka;
+pub mod members;
+pub mod view;

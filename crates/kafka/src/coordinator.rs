@@ -1,0 +1,48 @@
+//! Reaches the groups of a request. The broker keeps them, in the partitions of `__kafka_groups` that it leads.
+
+use liftbridge_broker::KeeperError;
+use liftbridge_groups::kafka::{Deferred, Group, Groups};
+use liftbridge_kafka_codec::ErrorCode;
+
+use crate::context::Context;
+
+fn code(error: KeeperError) -> ErrorCode {
+    match error {
+        KeeperError::NotLeader | KeeperError::Write(_) => ErrorCode::NOT_COORDINATOR,
+        KeeperError::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+        KeeperError::Late | KeeperError::Unreadable(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    }
+}
+
+impl Context {
+    /// Applies `change` to the groups among which this one is. Returns when the result is durable.
+    pub(crate) async fn with_groups<T>(&self, id: &str, change: impl FnOnce(&mut Groups) -> T) -> Result<T, ErrorCode> {
+        self.until_stop(async { self.broker.kafka().groups_with(id).await?.with(change).await }).await
+    }
+
+    /// Like [`Self::with_groups`], for a request that waits for other members.
+    pub(crate) async fn deferred(
+        &self,
+        id: &str,
+        change: impl FnOnce(&mut Groups, u64),
+    ) -> Result<Deferred, ErrorCode> {
+        self.until_stop(async { self.broker.kafka().groups_with(id).await?.deferred(change).await }).await
+    }
+
+    /// Calls `visit` with every group that this server coordinates.
+    pub(crate) async fn visit_groups(&self, mut visit: impl FnMut(&Group)) -> Result<(), ErrorCode> {
+        for partition in self.broker.kafka().led_group_partitions() {
+            let visiting = async {
+                let groups = self.broker.kafka().groups_in(partition).await?;
+                groups.with(|groups| groups.iter().for_each(&mut visit)).await
+            };
+            self.until_stop(visiting).await.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
+        }
+        Ok(())
+    }
+
+    /// Members look for the next coordinator as soon as the listener stops.
+    async fn until_stop<T>(&self, request: impl Future<Output = Result<T, KeeperError>>) -> Result<T, ErrorCode> {
+        self.stopping.run_until_cancelled(request).await.unwrap_or(Err(KeeperError::NotLeader)).map_err(code)
+    }
+}

@@ -1,0 +1,118 @@
+//! The machines of one kind on this server: one for each partition that it leads.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use liftbridge_partition::{Partition, PublishError, PublishOutcome};
+use liftbridge_types::{LeaderEpoch, Message, PartitionId, Timestamp};
+use parking_lot::Mutex;
+use thiserror::Error;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::machine::{Machine, Millis};
+use crate::shard::Shard;
+use crate::shared_tables::{SharedTables, TableUse};
+
+/// A partition of an internal stream, for one leadership of this server. It must not keep the broker alive.
+pub trait LedLog: Debug + Send + Sync + 'static {
+    /// The replica on this server.
+    fn replica(&self) -> &Arc<Partition>;
+
+    /// The epoch of the leadership.
+    fn epoch(&self) -> LeaderEpoch;
+
+    /// Whether the leadership lasts, and no other server can lead.
+    fn is_led(&self) -> bool;
+
+    /// The time of the server's clock.
+    fn now(&self) -> Timestamp;
+
+    /// Hands messages to the partition, in their order. Each is refused unless the leadership lasts. The outcomes come
+    /// with the commits.
+    fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>>;
+}
+
+/// Why a request has no answer. Unless it is `Loading`, its change may have been made.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum KeeperError {
+    /// Another server leads the partition, or may lead it.
+    #[error("this server does not lead the partition")]
+    NotLeader,
+    /// The log is not committed or not read yet.
+    #[error("the partition is being loaded")]
+    Loading,
+    /// The records were not committed in time.
+    #[error("the records were not committed in time")]
+    Late,
+    /// A record was not acknowledged.
+    #[error(transparent)]
+    Write(PublishError),
+    /// The log cannot be read.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+struct Running<M: Machine> {
+    shard: Arc<Shard<M>>,
+    task: AbortOnDropHandle<()>,
+}
+
+type Shards<M> = Mutex<BTreeMap<PartitionId, Running<M>>>;
+type Make<M> = dyn Fn(PartitionId, Millis) -> M + Send + Sync;
+
+/// Runs the machines of one kind. Dropping it ends them.
+pub struct Keeper<M: Machine> {
+    shards: Arc<Shards<M>>,
+    make: Arc<Make<M>>,
+    tables: Arc<SharedTables>,
+}
+
+impl<M: Machine> Keeper<M> {
+    /// `make` makes the machine of a partition without records.
+    pub fn new(tables: &Arc<SharedTables>, make: impl Fn(PartitionId, Millis) -> M + Send + Sync + 'static) -> Self {
+        let keeper = Self { shards: Arc::default(), make: Arc::new(make), tables: Arc::clone(tables) };
+        let watched = Arc::downgrade(&keeper.shards);
+        tables.watch(M::TABLE, move || watched.upgrade().map(|shards| table_uses(&shards)).unwrap_or_default());
+        keeper
+    }
+
+    /// How full the table of each loaded machine is.
+    pub fn table_uses(&self) -> Vec<TableUse> {
+        table_uses(&self.shards)
+    }
+
+    /// The machine of this log. The first call under a leadership begins to load it. Use it within a tokio runtime.
+    pub fn shard(&self, log: impl LedLog) -> Arc<Shard<M>> {
+        let partition = log.replica().route().partition;
+        let mut shards = self.shards.lock();
+        if let Some(known) = shards.get(&partition).filter(|known| known.shard.serves(log.epoch())) {
+            return Arc::clone(&known.shard);
+        }
+        let shard = Arc::new(Shard::new(Box::new(log), Arc::clone(&self.tables)));
+        let (former, next, make) = (shards.remove(&partition), Arc::clone(&shard), Arc::clone(&self.make));
+        let task = tokio::spawn(async move {
+            // Its records may be on their way, and this machine must not miss them.
+            if let Some(Running { shard, task }) = former {
+                shard.wake();
+                let _ = task.await;
+            }
+            next.run(|now| make(partition, now)).await;
+        });
+        shards.insert(partition, Running { shard: Arc::clone(&shard), task: AbortOnDropHandle::new(task) });
+        shard
+    }
+}
+
+fn table_uses<M: Machine>(shards: &Shards<M>) -> Vec<TableUse> {
+    let shards = Vec::from_iter(shards.lock().values().map(|running| Arc::clone(&running.shard)));
+    shards.iter().filter_map(|shard| shard.table_use()).collect()
+}
+
+impl<M: Machine> Debug for Keeper<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keeper").field("table", &M::TABLE.label).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,89 @@
+//! What a kind of state has to provide.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::Record;
+use liftbridge_types::{Message, Offset};
+
+use crate::shared_tables::{SharedTable, TableUse};
+
+/// A time, in milliseconds since 1970. It never jumps while a machine lives.
+pub type Millis = i64;
+/// Stands for a request whose answer comes later.
+pub type Ticket = u64;
+
+/// The state in one partition, for one leadership. Its requests are its own methods. They change the state at once,
+/// and add the records that make the change durable to its [`Effects`].
+pub trait Machine: Debug + Send + 'static {
+    /// The answer to a request that has waited for other requests or for a timer.
+    type Answer: Debug + Send;
+
+    /// Its memory, as operators see it.
+    const TABLE: &'static SharedTable;
+    /// How long a request waits for the machine to be loaded.
+    const LOAD_PATIENCE: Duration;
+
+    /// Takes in a committed record. It gets every record in the order of the log, also after [`Self::begin`]: its own
+    /// ones, and those that others have published.
+    ///
+    /// # Errors
+    /// Why the record is skipped.
+    fn replay(&mut self, record: &Record) -> Result<(), String>;
+
+    /// Some records before `end` are damaged here. Another replica may have them, and may lead later.
+    fn on_damage(&mut self, _end: Offset) {}
+
+    /// The log is loaded, and requests follow.
+    fn begin(&mut self, _now: Millis) {}
+
+    /// Does what is due. It is called before each request, too.
+    fn pass_time(&mut self, _now: Millis) {}
+
+    /// The earliest time at which [`Self::pass_time`] may have something to do.
+    fn deadline(&self) -> Option<Millis> {
+        None
+    }
+
+    /// What the keeper has to do for it.
+    fn effects(&mut self) -> &mut Effects<Self::Answer>;
+
+    /// All its records are committed and replayed, except those that are still among its effects.
+    fn on_committed(&mut self) {}
+
+    /// Some of its records were refused, and the later ones are dropped. It goes back to what it has replayed, if it
+    /// can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
+    fn rewind(&mut self) -> bool {
+        false
+    }
+
+    /// How full [`Self::TABLE`] is.
+    fn table_use(&self) -> TableUse;
+}
+
+/// What a machine asks of its keeper.
+#[derive(Debug)]
+pub struct Effects<A> {
+    /// To be appended, in this order.
+    pub records: Vec<Message>,
+    /// To be sent when the records up to now are committed.
+    pub answers: Vec<(Ticket, A)>,
+    /// To be counted and logged.
+    pub refusals: Vec<Refused>,
+}
+
+impl<A> Default for Effects<A> {
+    fn default() -> Self {
+        Self { records: Vec::new(), answers: Vec::new(), refusals: Vec::new() }
+    }
+}
+
+/// A request that lacked room.
+#[derive(Debug)]
+pub struct Refused {
+    /// The table that is full.
+    pub table: &'static SharedTable,
+    /// The client.
+    pub owner: Option<Owner>,
+}

@@ -1,0 +1,213 @@
+//! One machine for one leadership, as requests see it.
+
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_commitlog::kafka_time;
+use liftbridge_types::{LeaderEpoch, Offset};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::keeper::{KeeperError, LedLog};
+use crate::machine::{Machine, Millis, Refused, Ticket};
+use crate::shared_tables::{SharedTables, TableUse};
+
+/// How long a request waits for its records to be committed.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
+/// The most records that wait while an earlier write is not committed.
+const WAITING_RECORDS_MAX: usize = 65_536;
+
+/// How far the machine has followed the log.
+#[derive(Clone, Debug)]
+enum Progress {
+    Loading,
+    /// It has all records before this offset.
+    Followed(Offset),
+    /// The machine is given up.
+    Over(KeeperError),
+}
+
+/// The outcome of one write. `None` until it is known.
+type Outcome = Option<Result<(), KeeperError>>;
+/// The last write that an answer depends on. `None` = it depends only on committed records.
+type Dependence = Option<watch::Receiver<Outcome>>;
+
+#[derive(Debug)]
+struct Loaded<M: Machine> {
+    machine: M,
+    /// The write that is under way.
+    writing: Option<watch::Sender<Outcome>>,
+    /// The write of the records that are still among the machine's effects.
+    next_write: watch::Sender<Outcome>,
+    /// Requests whose answers come later.
+    waiting: BTreeMap<Ticket, oneshot::Sender<(M::Answer, Dependence)>>,
+    last_ticket: Ticket,
+}
+
+impl<M: Machine> Loaded<M> {
+    /// Hands out the answers that the machine has given. Returns the write that its present state depends on.
+    fn settle(&mut self) -> Dependence {
+        let effects = self.machine.effects();
+        let last = if effects.records.is_empty() { self.writing.as_ref() } else { Some(&self.next_write) };
+        let dependence = last.map(watch::Sender::subscribe);
+        for (ticket, answer) in effects.answers.drain(..) {
+            if let Some(waiting) = self.waiting.remove(&ticket) {
+                // The client may be gone.
+                let _ = waiting.send((answer, dependence.clone()));
+            }
+        }
+        dependence
+    }
+}
+
+/// The machine of one partition.
+#[derive(Debug)]
+pub struct Shard<M: Machine> {
+    log: Box<dyn LedLog>,
+    tables: Arc<SharedTables>,
+    loaded: Mutex<Option<Loaded<M>>>,
+    progress: watch::Sender<Progress>,
+    /// Notified when there are new records or an earlier deadline.
+    has_work: Notify,
+    /// Its start by both clocks. Sessions must not end because the wall clock jumps.
+    began_at: Millis,
+    began: Instant,
+}
+
+/// What stands between a result and its client.
+#[derive(Debug)]
+#[must_use = "the result may not be durable, or another server may lead"]
+pub struct Commit<'a> {
+    log: &'a dyn LedLog,
+    dependence: Dependence,
+}
+
+impl Commit<'_> {
+    /// Waits until the state that the request has seen and made is committed.
+    ///
+    /// # Errors
+    /// See [`KeeperError`].
+    pub async fn wait(mut self) -> Result<(), KeeperError> {
+        if let Some(write) = &mut self.dependence {
+            let outcome = timeout(COMMIT_PATIENCE, write.wait_for(Option::is_some)).await;
+            let outcome = outcome.map_err(|_| KeeperError::Late)?.ok().and_then(|outcome| outcome.clone());
+            outcome.unwrap_or(Err(KeeperError::NotLeader))?;
+        }
+        self.skip()
+    }
+
+    /// Does not wait, because the result depends only on committed records.
+    ///
+    /// # Errors
+    /// Without its lease, this server may have been replaced, and its state may be outdated.
+    pub fn skip(self) -> Result<(), KeeperError> {
+        if self.log.is_led() { Ok(()) } else { Err(KeeperError::NotLeader) }
+    }
+}
+
+impl<M: Machine> Shard<M> {
+    pub(crate) fn new(log: Box<dyn LedLog>, tables: Arc<SharedTables>) -> Self {
+        Self {
+            began_at: kafka_time(log.now()),
+            began: Instant::now(),
+            log,
+            tables,
+            loaded: Mutex::new(None),
+            progress: watch::Sender::new(Progress::Loading),
+            has_work: Notify::new(),
+        }
+    }
+
+    /// Makes a request. Returns its result when the state that it has seen and made is committed.
+    ///
+    /// # Errors
+    /// See [`KeeperError`].
+    pub async fn with<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<T, KeeperError> {
+        let (result, commit) = self.apply(request).await?;
+        commit.wait().await.map(|()| result)
+    }
+
+    /// Like [`Self::with`], for a request whose answer goes to a ticket.
+    ///
+    /// # Errors
+    /// See [`KeeperError`].
+    pub async fn deferred(&self, request: impl FnOnce(&mut M, Ticket)) -> Result<M::Answer, KeeperError> {
+        let (sender, answer) = oneshot::channel();
+        let applied = self.apply_to_loaded(|loaded| {
+            loaded.last_ticket += 1;
+            loaded.waiting.insert(loaded.last_ticket, sender);
+            request(&mut loaded.machine, loaded.last_ticket);
+        });
+        drop(applied.await?);
+        let (answer, dependence) = answer.await.map_err(|_| KeeperError::NotLeader)?;
+        Commit { log: &*self.log, dependence }.wait().await.map(|()| answer)
+    }
+
+    /// Makes a request, and leaves it to the caller whether the result has to wait.
+    ///
+    /// # Errors
+    /// See [`KeeperError`]. The machine has not seen the request.
+    pub async fn apply<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<(T, Commit<'_>), KeeperError> {
+        self.apply_to_loaded(|loaded| request(&mut loaded.machine)).await
+    }
+
+    async fn apply_to_loaded<T>(
+        &self,
+        request: impl FnOnce(&mut Loaded<M>) -> T,
+    ) -> Result<(T, Commit<'_>), KeeperError> {
+        self.until_followed(self.log.replica().readable_end()).await?;
+        let mut loaded = self.loaded.lock();
+        let loaded = loaded.as_mut().ok_or(KeeperError::NotLeader)?;
+        if loaded.machine.effects().records.len() >= WAITING_RECORDS_MAX {
+            return Err(KeeperError::Late);
+        }
+        let deadline = loaded.machine.deadline().unwrap_or(Millis::MAX);
+        loaded.machine.pass_time(self.now());
+        let result = request(loaded);
+        let is_due_earlier = loaded.machine.deadline().is_some_and(|due| due < deadline);
+        let effects = loaded.machine.effects();
+        effects.refusals.drain(..).for_each(|Refused { table, owner }| self.tables.refused(table, owner.as_ref()));
+        if is_due_earlier || !effects.records.is_empty() {
+            self.wake();
+        }
+        Ok((result, Commit { log: &*self.log, dependence: loaded.settle() }))
+    }
+
+    async fn until_followed(&self, end: Offset) -> Result<(), KeeperError> {
+        let is_decided = |progress: &Progress| match progress {
+            Progress::Loading => false,
+            Progress::Followed(followed) => *followed >= end,
+            Progress::Over(_) => true,
+        };
+        let mut progress = self.progress.subscribe();
+        let decided =
+            timeout(M::LOAD_PATIENCE, progress.wait_for(is_decided)).await.map_err(|_| KeeperError::Loading)?;
+        match decided.as_deref() {
+            Ok(Progress::Over(error)) => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether requests under this leadership come here. A request may have looked the leadership up long ago.
+    pub(crate) fn serves(&self, epoch: LeaderEpoch) -> bool {
+        epoch <= self.log.epoch() && !matches!(*self.progress.borrow(), Progress::Over(_))
+    }
+
+    /// `None` while the machine is not loaded.
+    pub(crate) fn table_use(&self) -> Option<TableUse> {
+        self.loaded.lock().as_ref().map(|loaded| loaded.machine.table_use())
+    }
+
+    /// Makes its task look for work, and whether the leadership has ended.
+    pub(crate) fn wake(&self) {
+        self.has_work.notify_one();
+    }
+
+    fn now(&self) -> Millis {
+        self.began_at.saturating_add(self.began.elapsed().as_millis().try_into().unwrap_or(Millis::MAX))
+    }
+}

@@ -1,0 +1,207 @@
+//! The task of one machine: loads it, runs its timers, writes its records, and follows the log.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+use liftbridge_commitlog::{Record, kafka_offset};
+use liftbridge_partition::{
+    GoOn, PublishError, RunState, StartPosition, StopPosition, SubscribeError, SubscriptionEnd,
+};
+use liftbridge_types::{Message, Offset};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{error, warn};
+
+use super::{Loaded, Progress, Shard};
+use crate::keeper::KeeperError;
+use crate::machine::{Machine, Millis};
+
+/// The pause before a machine is loaded again after a failure. On a full disk, every write fails.
+const RELOAD_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a read of the log finds.
+enum Found<'a> {
+    Records(&'a [Record]),
+    /// The end of damaged records that another replica may have.
+    Damage(Offset),
+}
+
+impl<M: Machine> Shard<M> {
+    /// Works until the leadership ends, or until the machine and its log may differ.
+    pub(crate) async fn run(&self, make: impl FnOnce(Millis) -> M) {
+        let Err(failure) = async { self.serve(self.load(make(self.now())).await?).await }.await;
+        self.progress.send_replace(Progress::Over(failure.clone()));
+        if let Some(loaded) = self.loaded.lock().take() {
+            for write in loaded.writing.into_iter().chain([loaded.next_write]) {
+                write.send_replace(Some(Err(failure.clone())));
+            }
+        }
+        if self.log.is_led() {
+            let route = self.log.replica().route();
+            warn!(stream = %route.stream, partition = %route.partition, %failure, "a table is loaded again from its log");
+            sleep(RELOAD_PAUSE).await;
+        }
+    }
+
+    /// Returns the offset after the last record that the machine has.
+    async fn load(&self, mut machine: M) -> Result<Offset, KeeperError> {
+        let end = self.until_committed().await?;
+        self.read(Offset::ZERO, end, |found| self.take_in(&mut machine, found)).await?;
+        machine.begin(self.now());
+        let next_write = watch::Sender::default();
+        let loaded = Loaded { machine, writing: None, next_write, waiting: BTreeMap::new(), last_ticket: 0 };
+        *self.loaded.lock() = Some(loaded);
+        self.progress.send_replace(Progress::Followed(end));
+        Ok(end)
+    }
+
+    /// Waits until everything is committed that the log had when this server began to lead it.
+    async fn until_committed(&self) -> Result<Offset, KeeperError> {
+        let (replica, mut inherited_end) = (self.log.replica(), None);
+        loop {
+            let changed = pin!(replica.published_state().changed());
+            let seen = replica.published_state().seen();
+            match seen.state {
+                _ if !self.log.is_led() => return Err(KeeperError::NotLeader),
+                RunState::Offline { reason } => return Err(KeeperError::Unreadable(reason)),
+                RunState::Open if seen.leads && seen.high_watermark >= *inherited_end.get_or_insert(seen.log_end) => {
+                    return Ok(replica.readable_end());
+                }
+                _ => self.until_news(changed, None).await,
+            }
+        }
+    }
+
+    async fn serve(&self, mut followed: Offset) -> Result<Infallible, KeeperError> {
+        loop {
+            let changed = pin!(self.log.replica().published_state().changed());
+            if !self.log.is_led() {
+                return Err(KeeperError::NotLeader);
+            }
+            followed = self.follow(followed).await?;
+            let (records, deadline) = self.change(|loaded| {
+                loaded.machine.pass_time(self.now());
+                loaded.settle();
+                let records = std::mem::take(&mut loaded.machine.effects().records);
+                loaded.writing = (!records.is_empty()).then(|| std::mem::take(&mut loaded.next_write));
+                (records, loaded.machine.deadline())
+            });
+            if records.is_empty() {
+                self.until_news(changed, deadline).await;
+                continue;
+            }
+            let written = self.write(records).await;
+            // Some records may be committed although others were refused.
+            followed = self.follow(followed).await?;
+            self.change(|loaded| loaded.end_write(written))?;
+        }
+    }
+
+    /// Waits for every outcome, even after a refusal: no machine may be loaded while records are on their way.
+    async fn write(&self, records: Vec<Message>) -> Result<(), PublishError> {
+        let mut failure: Option<PublishError> = None;
+        for outcome in self.log.append(records).await {
+            if let Err(refusal) = outcome.await.unwrap_or(Err(PublishError::Closed))
+                && failure.as_ref().is_none_or(|_| refusal.may_be_stored())
+            {
+                failure = Some(refusal);
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Gives the machine the records that were committed from `start` on. Returns their end.
+    async fn follow(&self, start: Offset) -> Result<Offset, KeeperError> {
+        let end = self.log.replica().readable_end();
+        if end <= start {
+            return Ok(start);
+        }
+        self.read(start, end, |found| self.change(|loaded| self.take_in(&mut loaded.machine, found))).await?;
+        self.progress.send_replace(Progress::Followed(end));
+        Ok(end)
+    }
+
+    async fn read(&self, mut start: Offset, end: Offset, mut take: impl FnMut(Found<'_>)) -> Result<(), KeeperError> {
+        let replica = self.log.replica();
+        let unreadable = |reason: String| match self.log.is_led() {
+            true => KeeperError::Unreadable(reason),
+            false => KeeperError::NotLeader,
+        };
+        while start < end {
+            let (first, last) =
+                (StartPosition::Offset(kafka_offset(start)), StopPosition::Offset(kafka_offset(end) - 1));
+            let mut subscription = match replica.subscribe_unbounded(first, last).await {
+                // Compaction has removed all these records.
+                Err(SubscribeError::StopBeforeStart { .. }) => break,
+                subscribed => subscribed.map_err(|error| unreadable(error.to_string()))?,
+            };
+            start = loop {
+                match subscription.next().await {
+                    Ok(records) => take(Found::Records(&records)),
+                    Err(SubscriptionEnd::StopReached | SubscriptionEnd::ReadonlyEnd) => break end,
+                    Err(lost @ SubscriptionEnd::DataLoss { go_on: GoOn::Upward(next), .. }) => {
+                        error!(%lost, "a table goes on without these records: their keys may return to earlier values");
+                        // Without another replica they are lost for good, and requests for their keys have to go on.
+                        if replica.is_replicated() {
+                            take(Found::Damage(next));
+                        }
+                        break next;
+                    }
+                    Err(ended) => return Err(unreadable(ended.to_string())),
+                }
+            };
+        }
+        Ok(())
+    }
+
+    fn take_in(&self, machine: &mut M, found: Found<'_>) {
+        let records = match found {
+            Found::Records(records) => records,
+            Found::Damage(end) => return machine.on_damage(end),
+        };
+        for record in records {
+            if let Err(reason) = machine.replay(record) {
+                warn!(stream = %self.log.replica().route().stream, offset = %record.offset, reason, "a record is skipped");
+            }
+        }
+    }
+
+    async fn until_news(&self, changed: impl Future, deadline: Option<Millis>) {
+        let wait = deadline.map_or(u64::MAX, |due| due.saturating_sub(self.now()).try_into().unwrap_or(0));
+        let news = async {
+            tokio::select! { biased; () = self.has_work.notified() => {}, _ = changed => {} }
+        };
+        let _ = timeout(Duration::from_millis(wait), news).await;
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Loaded<M>) -> T) -> T {
+        change(self.loaded.lock().as_mut().expect("only this task unloads the machine"))
+    }
+}
+
+impl<M: Machine> Loaded<M> {
+    /// Releases the answers that wait for the write under way.
+    ///
+    /// # Errors
+    /// When the machine may differ from its log.
+    fn end_write(&mut self, written: Result<(), PublishError>) -> Result<(), KeeperError> {
+        match &written {
+            Ok(()) => self.machine.on_committed(),
+            Err(refusal) => {
+                let failure = KeeperError::Write(refusal.clone());
+                // The later records were made on top of the refused ones.
+                self.machine.effects().records.clear();
+                if refusal.may_be_stored() || !self.machine.rewind() {
+                    return Err(failure);
+                }
+                std::mem::take(&mut self.next_write).send_replace(Some(Err(failure)));
+            }
+        }
+        if let Some(writing) = self.writing.take() {
+            writing.send_replace(Some(written.map_err(KeeperError::Write)));
+        }
+        Ok(())
+    }
+}

@@ -243,11 +243,11 @@ impl Follower {
         match &message.body {
             Body::Begin => self.tell_position(effects),
             Body::EpochEnd { asked, answer } => self.on_epoch_end(*asked, *answer, effects),
-            Body::Reset { asked, start } => self.on_reset(*asked, *start, effects),
+            Body::Reset { asked, start, .. } => self.on_reset(*asked, *start, effects),
             Body::Append { previous, high_watermark, batches, .. } => {
                 self.on_append(*previous, *high_watermark, batches.is_empty(), effects);
             }
-            Body::Trimmed { start } => self.on_trimmed(*start, effects),
+            Body::Trimmed { start, .. } => self.on_trimmed(*start, effects),
             Body::Repair { .. } => {
                 if !self.damaged.is_empty() {
                     effects.push(FollowerEffect::Repair);

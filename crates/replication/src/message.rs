@@ -56,6 +56,8 @@ pub enum Body {
         asked: LogTail,
         /// The start of the leader's log.
         start: Offset,
+        /// The offset after the archived records, as the leader knows it. The driver fills this in.
+        archived_end: Offset,
     },
     /// Leader to follower: the next batches, exactly as the leader stores them. Without batches, the message
     /// only carries the high watermark.
@@ -95,6 +97,8 @@ pub enum Body {
     Trimmed {
         /// The start of the leader's log.
         start: Offset,
+        /// The offset after the archived records, as the leader knows it. The driver fills this in.
+        archived_end: Offset,
     },
     /// Leader to follower: batches, exactly as the leader stores them, that replace damaged records from
     /// `start` on.

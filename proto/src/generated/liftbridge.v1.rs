@@ -7267,6 +7267,9 @@ pub struct ReplicationReset {
     pub asked: ::core::option::Option<LogTail>,
     #[prost(uint64, tag = "2")]
     pub start: u64,
+    /// The offset after the archived messages, as the leader knows it.
+    #[prost(uint64, tag = "3")]
+    pub archived_end: u64,
 }
 /// From a follower: how much of the leader's log it has on stable storage.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7301,6 +7304,9 @@ pub struct ReplicationRange {
 pub struct ReplicationTrimmed {
     #[prost(uint64, tag = "1")]
     pub start: u64,
+    /// The offset after the archived messages, as the leader knows it.
+    #[prost(uint64, tag = "2")]
+    pub archived_end: u64,
 }
 /// From the leader: unchanged batches with the records that the follower reported as damaged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

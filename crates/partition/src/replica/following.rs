@@ -65,6 +65,8 @@ impl Following<'_> {
         let mut effects = Vec::new();
         for event in events {
             match event {
+                // Like a lost message, this one is sent again.
+                PeerEvent::Message { message, .. } if self.lacks_archive_pointer(&message) => {}
                 PeerEvent::Message { from, message } => {
                     self.take_producers(&message).map_err(failed)?;
                     self.follower.step(FollowerEvent::Received { from: &from, message: &message }, &mut effects);
@@ -87,6 +89,15 @@ impl Following<'_> {
         }
         self.show_committed_since(watermark_before);
         Ok(())
+    }
+
+    /// Whether the message would move the log's start past records that are archived, before this server's metadata
+    /// says so. Readers here would take the gap for retention, and skip the records.
+    fn lacks_archive_pointer(&self, message: &Message) -> bool {
+        let (Body::Reset { start, archived_end, .. } | Body::Trimmed { start, archived_end }) = message.body else {
+            return false;
+        };
+        start <= archived_end && self.open.context.published_state.archived_end() < start
     }
 
     /// Steps 4 and 5, for the records that are durable now.

@@ -26,8 +26,11 @@ impl Leading<'_> {
         }
     }
 
-    /// Sends a message to a follower, with the state if the follower needs it.
+    /// Sends a message to a follower, with the parts that the replication core leaves to its driver.
     pub(crate) fn send(&mut self, to: &BrokerId, mut message: Message) {
+        if let Body::Reset { archived_end, .. } | Body::Trimmed { archived_end, .. } = &mut message.body {
+            *archived_end = self.open.context.published_state.archived_end();
+        }
         if let Body::Append { previous, batches, traces, .. } = &mut message.body
             && !batches.is_empty()
         {

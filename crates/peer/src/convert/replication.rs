@@ -25,9 +25,11 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
         Body::EpochEnd { asked, answer } => {
             Wire::EpochEnd(v1::ReplicationEpochEnd { asked: Some(wire_tail(asked)), answer: Some(wire_tail(answer)) })
         }
-        Body::Reset { asked, start } => {
-            Wire::Reset(v1::ReplicationReset { asked: Some(wire_tail(asked)), start: start.get() })
-        }
+        Body::Reset { asked, start, archived_end } => Wire::Reset(v1::ReplicationReset {
+            asked: Some(wire_tail(asked)),
+            start: start.get(),
+            archived_end: archived_end.get(),
+        }),
         Body::Append { previous, high_watermark, batches, producers, traces } => Wire::Append(v1::ReplicationAppend {
             traces: traces.into_iter().map(wire_trace).collect(),
             producers: producers.unwrap_or_default(),
@@ -44,7 +46,9 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
             let others = wire_ranges(damaged.ranges().get(1..).unwrap_or_default());
             Wire::Damaged(v1::ReplicationDamaged { incarnation: incarnation.get(), start, end, others })
         }
-        Body::Trimmed { start } => Wire::Trimmed(v1::ReplicationTrimmed { start: start.get() }),
+        Body::Trimmed { start, archived_end } => {
+            Wire::Trimmed(v1::ReplicationTrimmed { start: start.get(), archived_end: archived_end.get() })
+        }
         Body::Repair { start, batches } => Wire::Repair(v1::ReplicationRepair { start: start.get(), batches }),
     };
     v1::ReplicationMessage {
@@ -71,7 +75,11 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
             full: position.full,
         },
         Wire::EpochEnd(end) => Body::EpochEnd { asked: tail(end.asked)?, answer: tail(end.answer)? },
-        Wire::Reset(reset) => Body::Reset { asked: tail(reset.asked)?, start: Offset::new(reset.start) },
+        Wire::Reset(reset) => Body::Reset {
+            asked: tail(reset.asked)?,
+            start: Offset::new(reset.start),
+            archived_end: Offset::new(reset.archived_end),
+        },
         Wire::Append(append) => Body::Append {
             previous: tail(append.previous)?,
             high_watermark: Offset::new(append.high_watermark),
@@ -91,7 +99,9 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
                 damage(&[&[first], &damaged.others[..]].concat())
             },
         },
-        Wire::Trimmed(trimmed) => Body::Trimmed { start: Offset::new(trimmed.start) },
+        Wire::Trimmed(trimmed) => {
+            Body::Trimmed { start: Offset::new(trimmed.start), archived_end: Offset::new(trimmed.archived_end) }
+        }
         Wire::Repair(repair) => Body::Repair { start: Offset::new(repair.start), batches: repair.batches },
     };
     let message = ReplicaMessage::new(LeaderEpoch::new(wire.leader_epoch), body);
@@ -151,7 +161,7 @@ mod tests {
             Body::Position { incarnation, tail, durable_end: offset(4), damaged: Damage::default(), full: false },
             Body::Position { incarnation, tail: empty, durable_end: offset(0), damaged: damaged.clone(), full: true },
             Body::EpochEnd { asked: tail, answer: empty },
-            Body::Reset { asked: empty, start: offset(5) },
+            Body::Reset { asked: empty, start: offset(5), archived_end: offset(7) },
             Body::Append {
                 previous: tail,
                 high_watermark: offset(6),
@@ -170,7 +180,7 @@ mod tests {
             Body::Fenced,
             Body::Damaged { incarnation, damaged },
             Body::Damaged { incarnation, damaged: Damage::default() },
-            Body::Trimmed { start: offset(2) },
+            Body::Trimmed { start: offset(2), archived_end: offset(3) },
             Body::Repair { start: offset(1), batches },
         ];
         for body in bodies {

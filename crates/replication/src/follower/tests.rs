@@ -178,7 +178,10 @@ fn an_answer_about_a_log_that_is_no_more_is_ignored() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 1);
     let late = Body::EpochEnd { asked: tail(Some(10), 7), answer: tail(Some(10), 2) };
     assert_eq!(follower.hear(late), []);
-    assert_eq!(follower.hear(Body::Reset { asked: tail(Some(10), 7), start: offset(9) }), []);
+    assert_eq!(
+        follower.hear(Body::Reset { asked: tail(Some(10), 7), start: offset(9), archived_end: Offset::ZERO }),
+        []
+    );
 }
 
 #[test]
@@ -190,14 +193,14 @@ fn committed_records_are_never_cut() {
     assert_eq!(follower.hear(Body::Begin), [], "a follower that failed does nothing more");
 
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 5);
-    let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(4) };
+    let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(4), archived_end: Offset::ZERO };
     assert_eq!(follower.hear(reset), [FollowerEffect::Fail(fault)]);
 }
 
 #[test]
 fn a_follower_that_is_too_far_behind_begins_where_the_leaders_log_starts() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 6, 5);
-    let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(9) };
+    let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(9), archived_end: Offset::ZERO };
     assert_eq!(
         follower.hear(reset),
         [FollowerEffect::Reset { start: offset(9) }, advance(9), position(None, 9)],
@@ -238,11 +241,15 @@ fn damage_is_told_until_it_is_repaired() {
 #[test]
 fn of_the_records_the_leader_trimmed_a_follower_trims_those_up_to_its_last_damage() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 9, 8);
-    assert_eq!(follower.hear(Body::Trimmed { start: offset(5) }), [], "it can be read");
+    assert_eq!(follower.hear(Body::Trimmed { start: offset(5), archived_end: Offset::ZERO }), [], "it can be read");
     let mut check = |ranges: &[(u64, u64)], leader_start, start: Option<u64>| {
         follower.step(FollowerEvent::Damaged { damaged: &damage(ranges) });
         let expected: Vec<_> = start.map(|start| FollowerEffect::Trim { start: offset(start) }).into_iter().collect();
-        assert_eq!(follower.hear(Body::Trimmed { start: offset(leader_start) }), expected, "{ranges:?}");
+        assert_eq!(
+            follower.hear(Body::Trimmed { start: offset(leader_start), archived_end: Offset::ZERO }),
+            expected,
+            "{ranges:?}"
+        );
     };
     check(&[(1, 2)], 5, Some(2));
     check(&[(1, 2), (3, 4), (6, 7)], 5, Some(4));

@@ -155,7 +155,7 @@ impl Leader {
         }
         let answer = match self.history.judge(tail) {
             Verdict::Parted(answer) => Body::EpochEnd { asked: tail, answer },
-            Verdict::Gone => Body::Reset { asked: tail, start: self.history.start() },
+            Verdict::Gone => Body::Reset { asked: tail, start: self.history.start(), archived_end: Offset::ZERO },
             Verdict::Inside => {
                 self.history.learn_from(tail);
                 let (elapsed, log_end) = (self.elapsed, self.log_end());
@@ -198,7 +198,8 @@ impl Leader {
     fn on_follower_damaged(&mut self, from: &BrokerId, damaged: Damage, effects: &mut Vec<Effect>) {
         let (now, start, can_follow) = (self.elapsed, self.history.start(), !damaged.is_empty());
         if damaged.first().is_some_and(|first| first.start < start) {
-            let message = Box::new(Message::new(self.leader_epoch(), Body::Trimmed { start }));
+            let message =
+                Box::new(Message::new(self.leader_epoch(), Body::Trimmed { start, archived_end: Offset::ZERO }));
             effects.push(Effect::Send { to: from.clone(), message });
         }
         let Some(follower) = self.replicas.follower_mut(from) else { return };

@@ -51,8 +51,10 @@ pub(super) async fn trim(node: &Arc<Node>, trimmed: ReassignedPartitions) {
 
 /// Carries out that partitions have other messages in the archive.
 pub(super) fn show_archived(node: &Node, archived: &ReassignedPartitions) {
+    let Some(stream) = node.replicas.streams.get_with_id(&archived.name, archived.stream) else { return };
     for (id, agreed) in &archived.partitions {
-        if let Some(replica) = node.replicas.streams.replica(archived.stream, *id) {
+        // A replica that returns to this server counts as released until its next turn.
+        if let Some(replica) = stream.partition(*id).and_then(|partition| partition.former_replica()) {
             replica.published_state().show_archived(agreed.archived());
         }
     }

@@ -1,7 +1,7 @@
 //! A log start in the metadata log holds for every replica, whatever the replica has and whenever it hears of it.
 
 use liftbridge_replication::{Assignment, Body, LogTail, Message};
-use liftbridge_types::Damage;
+use liftbridge_types::{ArchivePointer, Damage};
 
 use super::*;
 use crate::turn::PeerEvent;
@@ -87,4 +87,25 @@ async fn an_emptied_replica_gets_the_state_of_producers_also_if_an_older_positio
     replicas.partition(0).settle().await;
     let sent = replicas.under_way_to(2);
     assert!(sent.iter().any(|sent| matches!(sent.message.body, Body::Append { producers: Some(_), .. })), "{sent:?}");
+}
+
+#[tokio::test]
+async fn a_replica_that_was_cut_off_passes_archived_records_only_when_it_knows_of_them() {
+    let mut replicas = replicas(3).await;
+    publish(&replicas, 0, &["a", "b"]).await;
+    replicas.cut_off(2, true).await;
+    replicas.agree(|agreed| agreed.in_sync = vec![broker(0), broker(1)], &[0, 1]).await;
+    publish(&replicas, 0, &["c", "d", "e"]).await;
+    let pointer = Some(Arc::new(ArchivePointer { end: Offset::new(4), ..ArchivePointer::default() }));
+    replicas.partition(0).published_state().show_archived(pointer.clone());
+    replicas.partition(0).shed_archived(Offset::new(4)).await;
+
+    replicas.cut_off(2, false).await;
+    replicas.advance(Duration::from_secs(3)).await;
+    assert_eq!(starts(&replicas), [0; 3], "no reader is told that records are removed");
+    assert_eq!(replicas.ends(2).1, 2);
+
+    replicas.partition(2).published_state().show_archived(pointer);
+    replicas.advance(Duration::from_secs(10)).await;
+    assert_eq!((starts(&replicas), replicas.ends(2)), (vec![0; 3], (5, 5)));
 }

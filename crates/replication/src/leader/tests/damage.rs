@@ -59,7 +59,7 @@ fn damage_that_the_leader_has_too_keeps_no_follower_out_of_the_in_sync_replicas(
 fn damage_in_what_the_leader_has_trimmed_keeps_no_follower_out_of_the_in_sync_replicas() {
     let mut fixture = trio();
     fixture.step(Event::Trimmed { start: Offset::new(2) });
-    let trimmed = send("b", Body::Trimmed { start: Offset::new(2) });
+    let trimmed = send("b", Body::Trimmed { start: Offset::new(2), archived_end: Offset::ZERO });
     assert_eq!(fixture.hear("b", damaged(&[(0, 1)])), std::slice::from_ref(&trimmed), "it lacks nothing");
     let effects = fixture.hear("b", damaged(&[(1, 3)]));
     assert_eq!(effects.first(), Some(&trimmed));

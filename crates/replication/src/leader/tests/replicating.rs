@@ -48,7 +48,7 @@ fn a_log_that_parts_from_the_leaders_is_answered_with_where_and_counts_for_nothi
 fn a_follower_behind_the_log_start_is_told_to_begin_there() {
     let mut fixture = with_history();
     fixture.step(Event::Trimmed { start: Offset::new(5) });
-    let body = Body::Reset { asked: tail(Some(10), 3), start: Offset::new(5) };
+    let body = Body::Reset { asked: tail(Some(10), 3), start: Offset::new(5), archived_end: Offset::ZERO };
     assert_eq!(fixture.position("b", 1, Some(10), 3, 3), [send("b", body)]);
 }
 

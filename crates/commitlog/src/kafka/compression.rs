@@ -63,7 +63,7 @@ thread_local! {
 /// Returns whether everything fitted. `None` if the bytes are invalid.
 #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
 fn read(decoder: impl Read, plain: &mut Vec<u8>, limit: usize) -> Option<bool> {
-    decoder.take(limit as u64 + 1).read_to_end(plain).ok()?;
+    decoder.take((limit as u64).saturating_add(1)).read_to_end(plain).ok()?;
     Some(plain.len() <= limit)
 }
 

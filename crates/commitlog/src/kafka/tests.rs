@@ -41,7 +41,7 @@ fn offsets_and_times(batch: &KafkaBatch) -> Vec<(i64, i64)> {
         found.push((batch.base_offset + i64::from(record.offset_delta), record.time));
         Ok(())
     };
-    batch.records(usize::MAX / 2).unwrap().visit(note).unwrap();
+    batch.records(usize::MAX).unwrap().visit(note).unwrap();
     found
 }
 

@@ -78,12 +78,27 @@ impl ArchiveCalls<'_> {
     /// Where the messages of a partition are, as its leader sees it, or else any server. Empty if it has nothing to
     /// do with a store.
     pub async fn explain(self, stream: &str, partition: PartitionId) -> Result<Vec<ExplainedTier>, CallError> {
+        Ok(self.explanation(stream, partition).await?.lines)
+    }
+
+    /// A sentence about the archived messages of a partition; `None` if the archive has none.
+    pub async fn describe_archived(self, stream: &str, partition: PartitionId) -> Result<Option<String>, CallError> {
+        let wire::ExplainArchiveResponse { lines, has_messages } = self.explanation(stream, partition).await?;
+        let text = lines.into_iter().find(|line| line.topic == "archive").map(|line| line.text);
+        Ok(text.filter(|text| has_messages.unwrap_or_else(|| crate::error::names_archived_offsets(text))))
+    }
+
+    async fn explanation(
+        self,
+        stream: &str,
+        partition: PartitionId,
+    ) -> Result<wire::ExplainArchiveResponse, CallError> {
         let request = wire::ExplainArchiveRequest { stream: stream.to_owned(), partition: partition.to_wire() };
         let call = |mut it: ArchiveClient, request| async move { it.explain_archive(request).await };
         let router = self.0.router();
         match router.call_leader((stream, partition), Patience::Brief, request.clone(), call).await {
-            Ok(answer) => Ok(answer.lines),
-            Err(_) => Ok(router.call_any(request, call).await?.0.lines),
+            Ok(answer) => Ok(answer),
+            Err(_) => Ok(router.call_any(request, call).await?.0),
         }
     }
 

@@ -22,7 +22,7 @@ pub use cursors::CursorError;
 pub use partition_name::PartitionName;
 pub use publish::PublishError;
 pub use reason::Reason;
-pub(crate) use reason::{completed, is_in_doubt, may_be_stored};
+pub(crate) use reason::{completed, is_in_doubt, may_be_stored, names_archived_offsets};
 pub use streams::{ChangeStreamError, CreateStreamError, PartitionInfoError, RouteError};
 pub use subscribe::SubscribeError;
 pub use trim::TrimError;

@@ -11096,6 +11096,9 @@ pub struct ExplainArchiveResponse {
     /// Each is a topic, such as `archive` or `local`, with a sentence. Empty if the partition has nothing to do with a store.
     #[prost(message, repeated, tag = "1")]
     pub lines: ::prost::alloc::vec::Vec<ExplainedTier>,
+    /// Whether the archive has messages of the partition. Older servers do not say.
+    #[prost(bool, optional, tag = "2")]
+    pub has_messages: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExplainedTier {

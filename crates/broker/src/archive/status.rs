@@ -113,6 +113,12 @@ impl AdminCalls<'_> {
         lines
     }
 
+    /// Whether the archive has messages of a partition.
+    pub fn has_archived(self, _request: &Authorized<()>, stream: &str, partition: i32) -> bool {
+        let pointer = self.broker.agreed_partition(stream, partition).and_then(|(_, agreed)| agreed.archived());
+        pointer.is_some_and(|pointer| pointer.manifest.is_some())
+    }
+
     fn archived_text(self, pointer: Option<&ArchivePointer>) -> String {
         let Some((pointer, place)) = pointer.and_then(|pointer| Some((pointer, pointer.manifest?))) else {
             let has_store = self.node.replicas.archive.config.url.is_some();

@@ -79,6 +79,11 @@ pub(crate) fn may_be_stored(text: &str) -> bool {
     text.contains(MAY_BE_STORED)
 }
 
+/// Whether an older server says with this line of an explanation that the archive has messages.
+pub(crate) fn names_archived_offsets(text: &str) -> bool {
+    text.starts_with("offsets")
+}
+
 /// A server's text, completed so that the client recognises in it what the server has said beside it.
 pub(crate) fn completed(mut text: String, reason: &str, is_in_doubt: bool) -> String {
     let known = REASONS.iter().find(|(_, name, _)| *name == reason);

@@ -130,7 +130,8 @@ impl ApiService {
         let admitted = ask(&caller, Need::on(Action::ExplainPartition, &stream))?;
         let lines = self.broker.admin().explain_archive(&admitted, &stream, partition).into_iter();
         let lines = lines.map(|(topic, text)| v1::ExplainedTier { topic: topic.to_owned(), text }).collect();
-        Ok(v1::ExplainArchiveResponse { lines })
+        let has_messages = Some(self.broker.admin().has_archived(&admitted, &stream, partition));
+        Ok(v1::ExplainArchiveResponse { lines, has_messages })
     }
 
     async fn on_upload_now(&self, call: Call<v1::UploadNowRequest>) -> Result<v1::UploadNowResponse, Status> {

@@ -40,11 +40,10 @@ pub(super) async fn run(arguments: &ElectArguments, client: &Client, output: &mu
         "have {chosen} lead partition {partition} of stream `{stream}` and lose every committed message that it"
     );
     if *from_archive {
-        let lines = client.archive().explain(stream, *partition).await?;
-        let archived = lines.iter().find(|line| line.topic == "archive" && line.text.starts_with("offsets"));
+        let archived = client.archive().describe_archived(stream, *partition).await?;
         let archived =
             archived.ok_or_else(|| Failure::Usage("the archive has no messages of this partition".to_owned()))?;
-        deed += &format!(" and the archive ({}) lack", printable(&archived.text));
+        deed += &format!(" and the archive ({}) lack", printable(&archived));
     } else {
         deed += " lacks";
     }

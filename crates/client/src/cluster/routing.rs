@@ -278,7 +278,7 @@ impl Router {
     /// Makes a call that only the partition's leader answers. Repeats it while the leadership moves or brokers
     /// are unavailable.
     pub(crate) async fn call_leader<S, Q, R, F>(
-        &self,
+        self: &Arc<Self>,
         (stream, partition): (&str, PartitionId),
         patience: Patience,
         request: Q,
@@ -295,7 +295,7 @@ impl Router {
 
     /// The same. If `answer_time` is given, each try may take so long, and `patience` is only for finding the leader.
     pub(crate) async fn call_leader_within<S, Q, R, F>(
-        &self,
+        self: &Arc<Self>,
         (stream, partition): (&str, PartitionId),
         patience: Patience,
         answer_time: Option<Duration>,
@@ -398,16 +398,17 @@ impl Router {
     ///
     /// The result comes from the answer, not from the cache. Another task may empty the cache at any moment, and then
     /// the stream would seem not to exist.
-    pub(crate) async fn refresh(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
-        let request = async {
-            let metadata = self.fetch_metadata(vec![name.to_owned()]).await?;
-            Ok(metadata.streams.into_iter().find(|stream| stream.name == name).map(Arc::new))
+    pub(crate) async fn refresh(self: &Arc<Self>, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+        let (router, wanted) = (Arc::clone(self), name.to_owned());
+        let request = async move {
+            let metadata = router.fetch_metadata(vec![wanted.clone()]).await?;
+            Ok(metadata.streams.into_iter().find(|stream| stream.name == wanted).map(Arc::new))
         };
         self.refreshes.answer(name, Box::pin(request)).await
     }
 
     /// A stream as the client remembers it, or else as a broker describes it; `None` when it does not exist.
-    pub(crate) async fn stream(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+    pub(crate) async fn stream(self: &Arc<Self>, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
         match self.cache.stream(name) {
             Some(stream) => Ok(Some(stream)),
             // Boxed, because this future takes kilobytes, which a publisher would copy for each message.
@@ -418,7 +419,10 @@ impl Router {
     /// Like [`Router::stream`], but `None` only when no broker knows the stream. A broker that has just started, or
     /// that lags behind, does not know new streams yet. The number of partitions is at most [`PARTITIONS_AGE_MAX`] old,
     /// if a broker answers in time.
-    pub(crate) async fn stream_of_any_broker(&self, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+    pub(crate) async fn stream_of_any_broker(
+        self: &Arc<Self>,
+        name: &str,
+    ) -> Result<Option<Arc<StreamInfo>>, CallError> {
         if self.cache.is_due(name, PARTITIONS_AGE_MAX) {
             let _ = Box::pin(tokio::time::timeout(CALL_PATIENCE, self.refresh(name))).await;
         }
@@ -435,7 +439,7 @@ impl Router {
 
     /// The broker that answers reads of a partition.
     pub(crate) async fn read_address(
-        &self,
+        self: &Arc<Self>,
         stream: &str,
         partition: PartitionId,
         read: Read,
@@ -450,7 +454,11 @@ impl Router {
 
     /// The broker that takes messages for a partition: its leader or, while none is known, any broker, which forwards
     /// them.
-    pub(crate) async fn publish_address(&self, stream: &str, partition: PartitionId) -> Result<Address, CallError> {
+    pub(crate) async fn publish_address(
+        self: &Arc<Self>,
+        stream: &str,
+        partition: PartitionId,
+    ) -> Result<Address, CallError> {
         let known = self.stream(stream).await?;
         if let Some(leader) = known.and_then(|known| self.cache.leader_in(&known, partition).ok()) {
             // The server behind a local socket forwards them, too.
@@ -464,7 +472,7 @@ impl Router {
 
     /// The same after the broker at `left` has announced that it stops. Other brokers may not know that yet.
     pub(crate) async fn publish_address_after(
-        &self,
+        self: &Arc<Self>,
         left: &Address,
         stream: &str,
         partition: PartitionId,

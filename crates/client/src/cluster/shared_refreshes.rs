@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 
 /// The requests that are under way, by the name of their stream.
 #[derive(Debug)]
@@ -26,20 +27,35 @@ impl<T> Default for SharedRefreshes<T> {
     }
 }
 
-impl<T: Clone, E: Clone> SharedRefreshes<Result<T, E>> {
+impl<T: Clone + Send + 'static, E: Clone + Send + 'static> SharedRefreshes<Result<T, E>> {
     /// The answer to a request that has begun after this call: `request`, or that of another task. The failure of a
     /// request that was under way counts too, so that no task waits for two timeouts. Cancel safe.
-    pub(super) async fn answer(&self, name: &str, request: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    pub(super) async fn answer(
+        &self,
+        name: &str,
+        request: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Result<T, E> {
         let turns = self.turns_of(name);
-        let earlier = turns.begun.load(Ordering::Relaxed);
-        let mut last = turns.last.lock().await;
-        let counts =
-            |(number, outcome): &&(u64, Result<T, E>)| *number > earlier || *number == earlier && outcome.is_err();
-        if let Some((_, outcome)) = last.as_ref().filter(counts) {
-            return outcome.clone();
+        // The lock is taken in a task. An application may stop polling a subscription for any time, and all other
+        // calls for this stream would wait for it. Dropping the set ends the task.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let earlier = turns.begun.load(Ordering::Relaxed);
+            let mut last = turns.last.lock().await;
+            let counts =
+                |(number, outcome): &&(u64, Result<T, E>)| *number > earlier || *number == earlier && outcome.is_err();
+            if let Some((_, outcome)) = last.as_ref().filter(counts) {
+                return outcome.clone();
+            }
+            let number = turns.begun.fetch_add(1, Ordering::Relaxed) + 1;
+            last.insert((number, request.await)).1.clone()
+        });
+        match task.join_next().await {
+            Some(Ok(outcome)) => outcome,
+            Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down, and drops the caller too.
+            _ => std::future::pending().await,
         }
-        let number = turns.begun.fetch_add(1, Ordering::Relaxed) + 1;
-        last.insert((number, request.await)).1.clone()
     }
 
     fn turns_of(&self, name: &str) -> Arc<Turns<Result<T, E>>> {
@@ -58,23 +74,34 @@ impl<T: Clone, E: Clone> SharedRefreshes<Result<T, E>> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use futures_util::future::join_all;
 
     use super::*;
 
     /// The outcomes of four tasks that ask at once. `outcome` gets the number of each request that is really made.
     async fn outcomes(outcome: fn(u64) -> Result<u64, u64>) -> Vec<Result<u64, u64>> {
-        let (refreshes, count) = (SharedRefreshes::default(), AtomicU64::new(0));
-        let request = async || {
+        let (refreshes, count) = (SharedRefreshes::default(), Arc::new(AtomicU64::new(0)));
+        let request = |count: Arc<AtomicU64>| async move {
             tokio::task::yield_now().await;
             outcome(count.fetch_add(1, Ordering::Relaxed))
         };
-        join_all((0..4).map(|_| refreshes.answer("orders", request()))).await
+        join_all((0..4).map(|_| refreshes.answer("orders", request(Arc::clone(&count))))).await
     }
 
     #[tokio::test]
     async fn tasks_that_come_during_a_request_share_the_next_one() {
         assert_eq!(outcomes(Ok).await, [Ok(0), Ok(1), Ok(1), Ok(1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_that_is_not_polled_holds_up_no_other() {
+        let refreshes = SharedRefreshes::<Result<u64, u64>>::default();
+        let request = |number| tokio::task::yield_now().map(move |()| Ok(number));
+        let mut unpolled = std::pin::pin!(refreshes.answer("orders", request(1)));
+        assert_eq!(unpolled.as_mut().now_or_never(), None);
+        let other = tokio::time::timeout(std::time::Duration::from_secs(1), refreshes.answer("orders", request(2)));
+        assert_eq!(other.await, Ok(Ok(2)));
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! What a partition knows of producers and message ids.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_proto::v1;
@@ -47,7 +48,7 @@ pub struct ProducerInfo {
 impl PartitionProducers {
     /// With `only`, the answer has no other producer.
     pub(crate) async fn fetch(
-        router: &Router,
+        router: &Arc<Router>,
         (stream, partition): (&str, PartitionId),
         only: Option<ProducerId>,
     ) -> Result<Self, CallError> {

@@ -75,7 +75,11 @@ fn check_limits(messages: &[Outgoing]) -> Result<(), PublishError> {
 }
 
 /// The partition of the first message, unless another message chooses a different one.
-async fn common_partition(router: &Router, stream: &str, messages: &[Outgoing]) -> Result<PartitionId, PublishError> {
+async fn common_partition(
+    router: &Arc<Router>,
+    stream: &str,
+    messages: &[Outgoing],
+) -> Result<PartitionId, PublishError> {
     let known = router.stream_of_any_broker(stream).await.map_err(PublishError::unsent)?;
     let count = known.ok_or_else(|| PublishError::no_stream(stream))?.partitions.len();
     let partition_of = |message: &Outgoing| message.partition_among(u32::try_from(count).unwrap_or(u32::MAX));
@@ -108,7 +112,7 @@ fn request(stream: &str, partition: PartitionId, messages: Vec<Outgoing>) -> v1:
 
 /// Sends a batch until it has an outcome. Returns the ack of its first message.
 async fn send(
-    router: &Router,
+    router: &Arc<Router>,
     partition: PartitionId,
     mut request: v1::PublishBatchRequest,
     sequencer: Option<Sequencer>,
@@ -156,7 +160,7 @@ async fn send(
 }
 
 async fn send_once(
-    router: &Router,
+    router: &Arc<Router>,
     partition: PartitionId,
     request: v1::PublishBatchRequest,
     time: Duration,

@@ -123,7 +123,7 @@ impl Publisher {
         Ok(publisher)
     }
 
-    pub(super) fn router(&self) -> &Router {
+    pub(super) fn router(&self) -> &Arc<Router> {
         &self.router
     }
 

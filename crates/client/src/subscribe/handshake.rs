@@ -1,6 +1,7 @@
 //! How a subscription starts: find the server, send the request, and wait for the empty message that confirms it.
 //! This module retries, and it interprets refusals that come before the first message.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
@@ -24,7 +25,7 @@ pub(crate) struct Begun<C: ReadCall> {
 
 /// Starts a subscription. Tries again while the leadership moves or servers are unavailable.
 pub(crate) async fn begin<C: ReadCall>(
-    router: &Router,
+    router: &Arc<Router>,
     subscribe: &Subscribe,
     patience: Patience,
 ) -> Result<Begun<C>, SubscribeError> {
@@ -64,7 +65,7 @@ pub(crate) async fn begin<C: ReadCall>(
 }
 
 async fn begin_once<C: ReadCall>(
-    router: &Router,
+    router: &Arc<Router>,
     time: Duration,
     subscribe: &Subscribe,
 ) -> Result<Begun<C>, SubscribeError> {

@@ -41,6 +41,7 @@ pub fn publish_errors() -> Vec<PublishError> {
         E::EpochAhead,
         E::UnknownProducer,
         E::TooManyProducers,
+        E::StampsLost,
         E::PartlyStored,
         E::NotCommitted,
         E::DiskFull,

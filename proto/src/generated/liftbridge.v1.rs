@@ -7788,7 +7788,7 @@ pub struct ForwardedRoute {
 pub struct PublishRefusal {
     #[prost(
         oneof = "publish_refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub reason: ::core::option::Option<publish_refusal::Reason>,
 }
@@ -7864,6 +7864,8 @@ pub mod publish_refusal {
         /// Whether it stays is unknown.
         #[prost(message, tag = "31")]
         NotCommitted(super::Empty),
+        #[prost(message, tag = "32")]
+        StampsLost(super::Empty),
     }
 }
 /// The offset that was expected, and the one the message would have got.

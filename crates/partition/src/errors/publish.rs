@@ -112,6 +112,11 @@ pub enum PublishError {
     /// The publisher's share of the memory for producers is full of producers that have published lately.
     #[error("too many producers: publish again later, use fewer producers, or raise `limits.producers.bytes`")]
     TooManyProducers,
+    /// The message may repeat one whose stamp or id the leader lacks.
+    #[error(
+        "the leader has lost the stamps or ids of recent messages, and cannot recognise a repetition: publish again later"
+    )]
+    StampsLost,
     /// Messages that are stored together or not at all are neither all new nor the repetition of a stored batch.
     #[error("nothing was stored now: some messages of the batch are duplicates, and the others are new or have no id")]
     PartlyStored,
@@ -217,6 +222,7 @@ classes!(PublishError {
     Self::EpochAhead => Unavailable.because("epoch-ahead"),
     Self::UnknownProducer => OutOfSequence.because("unknown-producer"),
     Self::TooManyProducers => Busy.because("too-many-producers"),
+    Self::StampsLost => Busy.because("stamps-lost"),
     Self::PartlyStored => Exists.because("partly-stored"),
     Self::NotCommitted => Busy.in_doubt("not-committed"),
     Self::DiskFull => Storage.because("disk-full"),

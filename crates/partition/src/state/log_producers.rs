@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{AppendError, Batch, BatchHeader, CommitLog, Damage, LogError, OpenBatch, ReadError};
-use liftbridge_replication::{Lifetimes, Producers, StoredBatch};
+use liftbridge_replication::{Lack, Lifetimes, Producers, StoredBatch};
 use liftbridge_types::{Offset, ProducerId, Timestamp};
 
 use crate::context::PartitionContext;
@@ -22,6 +22,7 @@ use crate::producers::{HeldProducers, hashed_ids, stored_batch};
 
 /// Bytes of batches that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// The file is written again after this many times the bytes between two checkpoints, or this many times its own size.
 const SAVE_INTERVAL_FACTOR: u64 = 4;
 /// An idle log writes the file only if it has gained more than the bytes between two checkpoints divided by this.
@@ -48,6 +49,8 @@ pub(crate) struct LogProducers {
     unread: Damage,
     /// The time of the first batch behind them, if the log had one when it was read.
     after_unread: Option<Timestamp>,
+    /// When [`Self::warn_of`] writes its next line, in the elapsed time of the clock.
+    next_warning: Duration,
 }
 
 impl LogProducers {
@@ -64,6 +67,7 @@ impl LogProducers {
             loaded: None,
             unread: Damage::default(),
             after_unread: None,
+            next_warning: Duration::ZERO,
         })
     }
 
@@ -177,6 +181,21 @@ impl LogProducers {
         let ids = opened.as_ref().map(hashed_ids).unwrap_or_default();
         held.with(|state| state.apply(&stored_batch(batch.header(), &ids), self.lifetimes));
         self.unsaved_bytes += batch.bytes().len() as u64;
+    }
+
+    /// Tells operators why this leader refuses messages that may be repetitions.
+    pub(crate) fn warn_of(&mut self, lack: Lack) {
+        let (route, now) = (&self.context.route, self.context.server.clock.elapsed());
+        if now < self.next_warning {
+            return;
+        }
+        self.next_warning = now + WARNING_INTERVAL;
+        let cause = match lack {
+            Lack::Forgotten => "it has forgotten producers to stay within `limits.producers.bytes`",
+            Lack::Unread => "it has removed messages before it had read their stamps and ids",
+        };
+        tracing::warn!(stream = %route.stream, partition = %route.partition, cause,
+            "this leader refuses messages that may be repetitions. That ends by itself, or when another replica leads");
     }
 
     /// Call this before a batch with a stamp or an id is appended.

@@ -220,6 +220,7 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         }
         PublishError::UnknownProducer => Reason::UnknownProducer(NOTHING),
         PublishError::TooManyProducers => Reason::TooManyProducers(NOTHING),
+        PublishError::StampsLost => Reason::StampsLost(NOTHING),
         PublishError::PartlyStored => Reason::PartlyStored(NOTHING),
         PublishError::NotCommitted => Reason::NotCommitted(NOTHING),
         PublishError::DiskFull => Reason::DiskFull(NOTHING),
@@ -272,6 +273,7 @@ fn error(reason: Reason) -> PublishError {
         Reason::Fenced(_) => PublishError::Fenced,
         Reason::UnknownProducer(_) => PublishError::UnknownProducer,
         Reason::TooManyProducers(_) => PublishError::TooManyProducers,
+        Reason::StampsLost(_) => PublishError::StampsLost,
         Reason::PartlyStored(_) => PublishError::PartlyStored,
         Reason::NotCommitted(_) => PublishError::NotCommitted,
         Reason::DiskFull(_) => PublishError::DiskFull,
@@ -385,6 +387,7 @@ mod tests {
             PublishError::Fenced,
             PublishError::UnknownProducer,
             PublishError::TooManyProducers,
+            PublishError::StampsLost,
             PublishError::PartlyStored,
             PublishError::NotCommitted,
             PublishError::Resume(MetadataUnavailable::NoLeader { why: None }),

@@ -1,7 +1,7 @@
 //! Compares a proposal's stamp and message ids with those in the log, before the leader sees the proposal.
 
 use liftbridge_commitlog::AppendError;
-use liftbridge_replication::{Event, Lack, Proposal as LeaderProposal, ProposalId, Verdict};
+use liftbridge_replication::{Event, Proposal as LeaderProposal, ProposalId, Verdict};
 use liftbridge_types::Offset;
 
 use super::Cycle;
@@ -10,9 +10,6 @@ use crate::requests::Duplicate;
 use crate::write::claims::Claims;
 use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
-
-const STAMPS_LOST: &str =
-    "its leader has lost the stamps and ids of recent messages, and cannot recognise a repetition: publish again later";
 
 impl Cycle<'_> {
     /// Returns the proposal if it goes to the leader. Otherwise it is answered, or waits for its first copy.
@@ -44,8 +41,10 @@ impl Cycle<'_> {
             Ok(Verdict::Forgotten { last }) => PublishError::SequenceForgotten { last },
             Ok(Verdict::UnknownProducer) => PublishError::UnknownProducer,
             Ok(Verdict::Fenced) => PublishError::Fenced,
-            Ok(Verdict::InDoubt(Lack::Forgotten)) => PublishError::TooManyProducers,
-            Ok(Verdict::InDoubt(Lack::Unread)) => PublishError::Offline { reason: STAMPS_LOST.to_owned() },
+            Ok(Verdict::InDoubt(lack)) => {
+                self.replica.open.producers.warn_of(lack);
+                PublishError::StampsLost
+            }
             Err(refusal) => refusal,
         };
         match refusal {

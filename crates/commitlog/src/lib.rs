@@ -95,9 +95,10 @@ mod testing;
 mod time_lookup;
 
 pub use batch::{
-    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, EncodedBatch, EncodedBatchError, EncodedBatchRules,
-    FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, KafkaRules, LEADER_PART_BYTES, LeaderPart,
-    OpenBatch, ProducerStamp, RecordView, RecordViews, Records, kafka_epoch, kafka_offset, kafka_time,
+    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, Content, EncodedBatch, EncodedBatchError,
+    EncodedBatchRules, FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, KafkaRules,
+    LEADER_PART_BYTES, LeaderPart, OpenBatch, ProducerStamp, RecordView, RecordViews, Records, kafka_epoch,
+    kafka_offset, kafka_time,
 };
 pub use client_times::{ClientTimes, TimeGoal, TimeSearch, TimedOffset};
 pub use commit_log::{AppendRecordError, Appended, CommitLog, PendingSync, Repair, SetAside};

@@ -131,6 +131,7 @@ impl From<KafkaRefusal> for Failure {
             KafkaRefusal::Writer(_) => Self::new(Code::POLICY_VIOLATION, refusal),
             KafkaRefusal::BatchTooLarge { .. } => Self::new(Code::MESSAGE_TOO_LARGE, refusal),
             KafkaRefusal::Expanded(_) => Self::new(Code::INVALID_RECORD, refusal),
+            KafkaRefusal::Message(message) => Self { text: Some(message.to_string()), ..message.refusal.into() },
             KafkaRefusal::Records { first, offences } => Self { records: offences, ..first.into() },
         }
     }

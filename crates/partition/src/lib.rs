@@ -73,6 +73,6 @@ pub use threads::{forbid_threads, has_threads, spawn_blocking};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use turn::PeerEvent;
 pub use write::{
-    Admission, AdmissionPermit, BatchOrder, CheckedBatch, KafkaRefusal, PublishBatch, PublishOutcome, PublishReply,
-    QueuedOutcome, Refusals, ReplyQueue, StreamPolicy, Writer, cost_bytes, topic_config,
+    Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, KafkaRefusal, PublishBatch, PublishOutcome,
+    PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue, StreamPolicy, Writer, cost_bytes, topic_config,
 };

@@ -2,6 +2,7 @@
 //! fills in the first 44 bytes of the header, which have a checksum of their own. So the client's checksum also covers
 //! the way through the server, the replicas and the readers.
 
+mod content;
 mod of_kafka;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ use crate::codec::Cursor;
 use crate::compression;
 use crate::record::{RecordFault, RecordParts};
 
+pub use content::Content;
+use content::Encoding;
 pub use of_kafka::KafkaRules;
 
 /// The most messages in one batch of a client.
@@ -137,6 +140,19 @@ impl EncodedBatch {
     /// # Errors
     /// The first error found.
     pub fn check(bytes: Vec<u8>, rules: &EncodedBatchRules<'_>) -> Result<Self, EncodedBatchError> {
+        Self::check_and_inspect(bytes, rules, &mut |_, _| {})
+    }
+
+    /// Like [`Self::check`], for a caller with rules of its own. `inspect` gets each message and its position, before
+    /// `rules` are applied to it. So the batch is decompressed and read only once.
+    ///
+    /// # Errors
+    /// The first error found.
+    pub fn check_and_inspect(
+        bytes: Vec<u8>,
+        rules: &EncodedBatchRules<'_>,
+        inspect: &mut dyn FnMut(u32, Content<'_>),
+    ) -> Result<Self, EncodedBatchError> {
         let largest = rules.message_bytes_max.saturating_add(SLACK_BYTES);
         let limit = largest.max(BYTES_MAX).min(BATCH_BYTES_MAX as usize);
         if bytes.len() > limit {
@@ -148,7 +164,7 @@ impl EncodedBatch {
             codec => Some(unpacked(codec, &bytes, largest.max(PLAIN_BYTES_MAX))?),
         };
         let (payload_bytes, has_message_ids, has_trace_contexts) =
-            check_records(&header, plain.as_deref().unwrap_or(&bytes), rules)?;
+            check_records(&header, plain.as_deref().unwrap_or(&bytes), rules, inspect)?;
         Ok(Self { header, bytes, payload_bytes, has_message_ids, has_trace_contexts, copied_time: None })
     }
 
@@ -324,6 +340,7 @@ fn check_records(
     header: &BatchHeader,
     plain: &[u8],
     rules: &EncodedBatchRules<'_>,
+    inspect: &mut dyn FnMut(u32, Content<'_>),
 ) -> Result<(usize, bool, bool), EncodedBatchError> {
     let mut cursor = Cursor::new(plain.get(HEADER_BYTES..).unwrap_or_default());
     let (mut payload_bytes, mut has_message_ids, mut has_trace_contexts) = (0, false, false);
@@ -339,6 +356,7 @@ fn check_records(
             return Err(malformed(RecordFault::TimeDelta { delta: record.time_delta }).into());
         }
         let bytes = record.payload_bytes();
+        inspect(index, Content { encoding: Encoding::Native(&record), payload_bytes: bytes });
         if bytes > rules.message_bytes_max {
             return Err(EncodedBatchError::MessageTooLarge { index, bytes, limit: rules.message_bytes_max });
         }

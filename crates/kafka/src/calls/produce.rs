@@ -191,7 +191,7 @@ impl Intake {
                 return Err(Failure::new(ErrorCode::INVALID_RECORD, text));
             }
             let accepted = self.policy.check_kafka(&batch, writer, self.now).inspect_err(|refusal| {
-                if matches!(refusal, KafkaRefusal::Records { .. } | KafkaRefusal::Expanded(_)) {
+                if !matches!(refusal, KafkaRefusal::Writer(_) | KafkaRefusal::BatchTooLarge { .. }) {
                     effort.note_refused(client, &batch, self.policy.kafka_rules(codec, self.now).plain_bytes_max());
                 }
             })?;

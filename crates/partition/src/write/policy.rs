@@ -1,6 +1,9 @@
 //! What a stream accepts. Every check of a message or a batch is here, and no door can miss one: a partition checks
 //! single messages itself, and takes only batches that its policy has made a [`CheckedBatch`].
+//!
+//! `content` has the rules for all messages. The other rules belong to one encoding.
 
+mod content;
 mod kafka;
 #[cfg(test)]
 mod tests;
@@ -10,9 +13,12 @@ use liftbridge_types::{
     ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Message, Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Stamp,
     StreamSettings, message_id, time_to_live,
 };
+use thiserror::Error;
 
 use crate::errors::PublishError;
 use crate::requests::Publish;
+use content::ContentRules;
+pub use content::RefusedMessage;
 use kafka::KafkaLimits;
 pub use kafka::{KafkaRefusal, topic_config};
 
@@ -48,12 +54,28 @@ impl CheckedBatch {
     }
 }
 
+/// Why a stream does not take a batch in the log's own format.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum BatchRefusal {
+    /// The log cannot hold it.
+    #[error(transparent)]
+    Batch(EncodedBatchError),
+    /// The stream does not take one of its messages.
+    #[error(transparent)]
+    Message(#[from] RefusedMessage),
+}
+
+crate::classes!(BatchRefusal {
+    Self::Batch(_) => Invalid.because("invalid"),
+    Self::Message(message) => message.refusal.class(),
+});
+
 /// The rules of one stream, made from its settings whenever they change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPolicy {
     writer: Writer,
     has_concurrency_control: bool,
-    message_bytes_max: usize,
+    content: ContentRules,
     kafka: KafkaLimits,
 }
 
@@ -66,13 +88,14 @@ impl StreamPolicy {
             _ => Writer::Client,
         };
         let has_concurrency_control = settings.optimistic_concurrency_control;
-        Self { writer, has_concurrency_control, message_bytes_max, kafka: KafkaLimits::of(settings) }
+        let content = ContentRules { bytes_max: message_bytes_max };
+        Self { writer, has_concurrency_control, content, kafka: KafkaLimits::of(settings) }
     }
 
     /// The policy after a change of the settings.
     #[must_use]
     pub fn with_settings(&self, settings: &StreamSettings) -> Self {
-        Self::new(settings, self.message_bytes_max)
+        Self::new(settings, self.content.bytes_max)
     }
 
     /// Whether a message is stored only at the offset that its writer names.
@@ -101,18 +124,16 @@ impl StreamPolicy {
     pub(super) fn check_publish(&self, request: &Publish, payload_bytes: usize) -> Result<(), PublishError> {
         check_stamp(request.stamp, request.ack_policy)?;
         match &request.rest {
-            None => self.check_message(&request.message, payload_bytes),
+            None => self.check_message(&request.message),
             Some(_) if payload_bytes > ATOMIC_BYTES_MAX => {
                 Err(PublishError::TooLarge { bytes: payload_bytes, limit: ATOMIC_BYTES_MAX })
             }
-            Some(_) => request.messages().try_for_each(|message| self.check_message(message, message.payload_bytes())),
+            Some(_) => request.messages().try_for_each(|message| self.check_message(message)),
         }
     }
 
-    pub(super) fn check_message(&self, message: &Message, payload_bytes: usize) -> Result<(), PublishError> {
-        if payload_bytes > self.message_bytes_max {
-            return Err(PublishError::TooLarge { bytes: payload_bytes, limit: self.message_bytes_max });
-        }
+    pub(super) fn check_message(&self, message: &Message) -> Result<(), PublishError> {
+        self.content.check(message.into())?;
         let headers = message.headers.len();
         if headers > HEADER_COUNT_MAX {
             return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
@@ -125,18 +146,17 @@ impl StreamPolicy {
     /// Checks a batch that a client has encoded in the log's own format.
     ///
     /// # Errors
-    /// See [`EncodedBatchError`].
-    pub fn check_batch(
-        &self,
-        batch: Vec<u8>,
-        expected_offset: Option<Offset>,
-    ) -> Result<CheckedBatch, EncodedBatchError> {
+    /// See [`BatchRefusal`].
+    pub fn check_batch(&self, batch: Vec<u8>, expected_offset: Option<Offset>) -> Result<CheckedBatch, BatchRefusal> {
         let rules = EncodedBatchRules {
-            message_bytes_max: self.message_bytes_max,
+            message_bytes_max: self.content.bytes_max,
             headers_max: HEADER_COUNT_MAX,
             reserved_headers: &[SUBJECT_HEADER, REPLY_HEADER],
         };
-        Ok(CheckedBatch { encoded: EncodedBatch::check(batch, &rules)?, writer: Writer::Client, expected_offset })
+        let encoded = self.content.check_each(|inspect| {
+            EncodedBatch::check_and_inspect(batch, &rules, inspect).map_err(BatchRefusal::Batch)
+        })?;
+        Ok(CheckedBatch { encoded, writer: Writer::Client, expected_offset })
     }
 
     /// Checks a batch from a backup or an import. Its source has accepted it, whatever the rules of this stream are.

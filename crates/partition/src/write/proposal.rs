@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_message_that_no_record_can_hold_is_refused() {
-        let check = |message: &Message| terms(false).policy.check_message(message, message.payload_bytes());
+        let check = |message: &Message| terms(false).policy.check_message(message);
         assert_eq!(check(&request(b"12345").message), Ok(()));
         assert_eq!(check(&request(b"123456").message), Err(PublishError::TooLarge { bytes: 6, limit: 5 }));
         let mut many = request(b"12345").message;

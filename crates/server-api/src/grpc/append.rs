@@ -3,7 +3,6 @@
 //! The call ends with the refusal of the first batch that is not stored. The partition stores no later batch of the
 //! call then, so the client can send the rest again without changing the order.
 
-use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -257,18 +256,17 @@ impl Appending {
                 Arc::clone(self.publisher.insert(begun))
             }
         };
-        let invalid = |error: &dyn Display| status::refused_for_good(status::invalid(&error));
         let checked_bytes = EncodedBatch::bytes_to_check(&batch);
         let batch = publisher
             .policy()
             .check_batch(batch.into(), expected_offset.map(Offset::new))
             .inspect_err(|_| self.pass.count_refused(checked_bytes));
-        let batch = batch.map_err(|error| invalid(&error))?;
+        let batch = batch.map_err(|error| status::refused_for_good(status::of(&error)))?;
         let stamp = batch.encoded().producer().map(|it| it.to_stamp(after, first));
         let stamp = stamp
             .transpose()
             .inspect_err(|_| self.pass.count_refused(checked_bytes))
-            .map_err(|error| invalid(&error))?;
+            .map_err(|error| status::refused_for_good(status::invalid(&error)))?;
         // Empty messages take room, too.
         self.delay = self.pass.take_turn(batch.encoded().payload_bytes().max(batch.encoded().bytes()));
         Ok(Checked { publisher, batch, stamp })

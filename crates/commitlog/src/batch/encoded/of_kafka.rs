@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use liftbridge_types::{Codec, LeaderEpoch, Offset, ProducerEpoch, Timestamp, is_traceparent};
 
-use super::{EncodedBatch, PLAIN_BYTES_MAX, SLACK_BYTES};
+use super::{Content, EncodedBatch, Encoding, PLAIN_BYTES_MAX, SLACK_BYTES};
 use crate::batch::header::{BatchHeader, HEADER_BYTES, ProducerStamp};
 use crate::kafka::{KafkaBatch, KafkaBatchError, KafkaHead, KafkaProducer, KafkaRecord, NO_TIME};
 
@@ -69,9 +69,21 @@ impl EncodedBatch {
     /// # Errors
     /// The first error found.
     pub fn of_kafka(batch: &KafkaBatch, rules: &KafkaRules) -> Result<Self, KafkaBatchError> {
+        Self::of_kafka_and_inspect(batch, rules, &mut |_, _| {})
+    }
+
+    /// Like [`Self::of_kafka`], with the `inspect` of [`Self::check_and_inspect`].
+    ///
+    /// # Errors
+    /// The first error found.
+    pub fn of_kafka_and_inspect(
+        batch: &KafkaBatch,
+        rules: &KafkaRules,
+        inspect: &mut dyn FnMut(u32, Content<'_>),
+    ) -> Result<Self, KafkaBatchError> {
         let head = *batch.head();
         check_head(&head, rules)?;
-        let (payload_bytes, max_time, has_trace_contexts) = check_records(batch, rules)?;
+        let (payload_bytes, max_time, has_trace_contexts) = check_records(batch, rules, inspect)?;
         // Some producers leave the latest time out, and lookups by time rely on it.
         let stored = batch.with_head(match rules.append_time {
             Some(max_time) => KafkaHead { has_append_time: true, max_time, ..head },
@@ -119,7 +131,11 @@ fn check_head(head: &KafkaHead, rules: &KafkaRules) -> Result<(), KafkaBatchErro
 }
 
 /// Returns the bytes of all keys, values and headers, and the latest time.
-fn check_records(batch: &KafkaBatch, rules: &KafkaRules) -> Result<(usize, i64, bool), KafkaBatchError> {
+fn check_records(
+    batch: &KafkaBatch,
+    rules: &KafkaRules,
+    inspect: &mut dyn FnMut(u32, Content<'_>),
+) -> Result<(usize, i64, bool), KafkaBatchError> {
     let limit = rules.plain_bytes_max();
     if batch.wire_bytes() > limit {
         return Err(KafkaBatchError::TooLarge { limit, unit: "bytes" });
@@ -127,6 +143,7 @@ fn check_records(batch: &KafkaBatch, rules: &KafkaRules) -> Result<(usize, i64, 
     let (mut payload_bytes, mut max_time, mut has_trace_contexts) = (0, NO_TIME, false);
     batch.records(limit)?.visit(|index, record| {
         let bytes = record.payload_bytes();
+        inspect(index, Content { encoding: Encoding::Kafka(&record), payload_bytes: bytes });
         if bytes > rules.message_bytes_max {
             return Err(KafkaBatchError::TooLarge { limit: rules.message_bytes_max, unit: "bytes in one record" });
         }

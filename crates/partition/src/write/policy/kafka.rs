@@ -5,7 +5,7 @@ use liftbridge_commitlog::{EncodedBatch, KafkaRules};
 use liftbridge_types::{Codec, MESSAGE_BYTES_LIMIT, Offset, StreamSettings};
 use thiserror::Error;
 
-use super::{CheckedBatch, StreamPolicy, Writer};
+use super::{CheckedBatch, RefusedMessage, StreamPolicy, Writer};
 
 /// The topic configs that limit batches, and their defaults.
 #[allow(missing_docs, reason = "Kafka's manual explains them")]
@@ -45,6 +45,9 @@ pub enum KafkaRefusal {
     /// A record of a compressed batch exceeds the limit of its topic.
     #[error("{0}: see `max.decompressed.message.bytes`")]
     Expanded(KafkaBatchError),
+    /// The stream does not take one of its messages.
+    #[error(transparent)]
+    Message(#[from] RefusedMessage),
     /// The batch or a record is wrong.
     #[error("{first}")]
     Records {
@@ -96,7 +99,7 @@ impl StreamPolicy {
             return Err(KafkaRefusal::BatchTooLarge { bytes: batch.wire_bytes(), limit });
         }
         let rules = self.kafka_rules(batch.head().codec, now);
-        let encoded = EncodedBatch::of_kafka(batch, &rules).map_err(|first| match first {
+        let refusal = |first: KafkaBatchError| match first {
             KafkaBatchError::TooLarge { limit, .. } if Some(limit) == self.kafka.decompressed_bytes_max => {
                 KafkaRefusal::Expanded(first)
             }
@@ -104,7 +107,14 @@ impl StreamPolicy {
                 let offences = first.record_index().map(|_| rules.offences(batch, OFFENCES_MAX)).unwrap_or_default();
                 KafkaRefusal::Records { first, offences }
             }
-        })?;
+        };
+        let mut content = self.content;
+        content.bytes_max = rules.message_bytes_max;
+        let encoded = match rules.is_copy {
+            true => EncodedBatch::of_kafka(batch, &rules).map_err(refusal)?,
+            false => content
+                .check_each(|inspect| EncodedBatch::of_kafka_and_inspect(batch, &rules, inspect).map_err(refusal))?,
+        };
         let expected_offset = rules.is_copy.then(|| Offset::new(batch.base_offset.cast_unsigned()));
         Ok(CheckedBatch { encoded, writer, expected_offset })
     }
@@ -119,7 +129,7 @@ impl StreamPolicy {
         }
         let limits = &self.kafka;
         // As in Kafka, the limit of a topic wins over that of the server.
-        let plain_max = limits.batch_bytes_max.unwrap_or(0).min(MESSAGE_BYTES_LIMIT).max(self.message_bytes_max);
+        let plain_max = limits.batch_bytes_max.unwrap_or(0).min(MESSAGE_BYTES_LIMIT).max(self.content.bytes_max);
         let message_bytes_max = match limits.decompressed_bytes_max {
             _ if codec == Codec::None => plain_max,
             Some(own) => own.min(MESSAGE_BYTES_LIMIT),

@@ -1,0 +1,63 @@
+//! One view of a message, whichever way a client has encoded it.
+
+use liftbridge_types::Message;
+
+use crate::kafka::KafkaRecord;
+use crate::record::RecordParts;
+
+/// The key, the value and the headers of a message that is not stored yet.
+#[derive(Clone, Copy, Debug)]
+pub struct Content<'a> {
+    pub(super) encoding: Encoding<'a>,
+    pub(super) payload_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Encoding<'a> {
+    Single(&'a Message),
+    Native(&'a RecordParts<'a>),
+    Kafka(&'a KafkaRecord<'a>),
+}
+
+impl<'a> From<&'a Message> for Content<'a> {
+    #[inline]
+    fn from(message: &'a Message) -> Self {
+        Self { encoding: Encoding::Single(message), payload_bytes: message.payload_bytes() }
+    }
+}
+
+impl<'a> Content<'a> {
+    /// The key.
+    pub fn key(self) -> Option<&'a [u8]> {
+        match self.encoding {
+            Encoding::Single(message) => message.key.as_deref(),
+            Encoding::Native(record) => record.key,
+            Encoding::Kafka(record) => record.key,
+        }
+    }
+
+    /// The value. Kafka's null is empty.
+    pub fn value(self) -> &'a [u8] {
+        match self.encoding {
+            Encoding::Single(message) => &message.value,
+            Encoding::Native(record) => record.value,
+            Encoding::Kafka(record) => record.value.unwrap_or_default(),
+        }
+    }
+
+    /// The value of the first header with this name. Kafka's null is empty.
+    pub fn header(self, name: &[u8]) -> Option<&'a [u8]> {
+        let named = |(found, value): (&[u8], &'a [u8])| (found == name).then_some(value);
+        match self.encoding {
+            Encoding::Single(message) => message.header_pairs().find_map(named),
+            Encoding::Native(record) => record.headers().find_map(named),
+            Encoding::Kafka(record) => record.headers().find_map(|(it, value)| named((it, value.unwrap_or_default()))),
+        }
+    }
+
+    /// The bytes of the key, the value and the headers.
+    #[inline]
+    pub fn payload_bytes(self) -> usize {
+        self.payload_bytes
+    }
+}

@@ -1,0 +1,48 @@
+//! The rules for every message of a client, at every door and in every encoding. A new check goes here.
+
+use liftbridge_commitlog::Content;
+use thiserror::Error;
+
+use crate::errors::PublishError;
+
+/// What a stream asks of each message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ContentRules {
+    pub(super) bytes_max: usize,
+}
+
+/// A message for which its whole batch is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("message {index} of the batch: {refusal}")]
+pub struct RefusedMessage {
+    /// Its position in the batch, from 0.
+    pub index: u32,
+    /// What the message would get if it came alone.
+    pub refusal: PublishError,
+}
+
+impl ContentRules {
+    #[inline]
+    pub(super) fn check(&self, content: Content<'_>) -> Result<(), PublishError> {
+        if content.payload_bytes() > self.bytes_max {
+            return Err(PublishError::TooLarge { bytes: content.payload_bytes(), limit: self.bytes_max });
+        }
+        Ok(())
+    }
+
+    /// Checks each message that `read` finds in a batch. A fault that `read` finds itself comes first.
+    pub(super) fn check_each<T, E: From<RefusedMessage>>(
+        &self,
+        read: impl FnOnce(&mut dyn FnMut(u32, Content<'_>)) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let mut first = None;
+        let batch = read(&mut |index, content| {
+            if first.is_none()
+                && let Err(refusal) = self.check(content)
+            {
+                first = Some(RefusedMessage { index, refusal });
+            }
+        })?;
+        first.map_or(Ok(batch), |refused| Err(refused.into()))
+    }
+}

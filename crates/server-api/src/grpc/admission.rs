@@ -97,7 +97,7 @@ pub(super) async fn timed<T>(
         None => call.await,
         Some(deadline) => tokio::time::timeout_at(deadline, call)
             .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded"))),
+            .unwrap_or_else(|_| Err(status::because("late", Status::deadline_exceeded("context deadline exceeded")))),
     };
     let code = result.as_ref().map_or_else(Status::code, |_| Code::Ok);
     metrics::request_finished(rpc, code, started.elapsed());

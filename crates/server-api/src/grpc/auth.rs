@@ -95,7 +95,9 @@ impl Exchange {
     }
 
     async fn receive(&mut self) -> Result<SaslMessage, Status> {
-        self.requests.message().await?.ok_or_else(|| Status::unauthenticated("the client has ended the login early"))
+        self.requests.message().await?.ok_or_else(|| {
+            status::because("malformed", Status::unauthenticated("the client has ended the login early"))
+        })
     }
 
     fn send(&self, message: SaslMessage) {

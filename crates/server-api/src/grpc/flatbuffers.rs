@@ -17,6 +17,7 @@ use tower::service_fn;
 
 use super::ApiService;
 use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH, serve_publishing};
+use crate::grpc::status;
 
 /// Whether a request asks for FlatBuffers. A content type has no case, and may have parameters.
 pub(super) fn is_asked_for(headers: &HeaderMap) -> bool {
@@ -46,7 +47,7 @@ async fn serve(api: ApiService, request_bytes_max: usize, request: Request<axum:
             let call = service_fn(|request| api.read(request));
             transport().server_streaming(call, request).await
         }
-        _ => Status::unimplemented(ONLY_FIVE).into_http(),
+        _ => status::because("unsupported", Status::unimplemented(ONLY_FIVE)).into_http(),
     };
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(flatbuffers::CONTENT_TYPE));
     response

@@ -66,7 +66,9 @@ impl ApiService {
         &self,
         call: Call<v1::PublishBatchRequest>,
     ) -> Result<(v1::PublishBatchResponse, Duration), Status> {
-        self.broker.check_producers_level().map_err(|error| Status::unimplemented(error.to_string()))?;
+        self.broker
+            .check_producers_level()
+            .map_err(|error| status::because("feature-level", Status::unimplemented(error.to_string())))?;
         let read = |wire| Ok((convert::atomic_batch(wire)?, ReplyTo::default()));
         let (answer, delay) = self.publish_and_answer(call, read).await?;
         Ok((v1::PublishBatchResponse { ack: answer.ack, error: answer.async_error }, delay))

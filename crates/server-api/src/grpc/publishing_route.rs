@@ -19,6 +19,7 @@ use super::admission::Call;
 use super::flatbuffers::is_asked_for;
 use super::publish_async::{AnswerEncoder, PublishReader};
 use super::request_messages::RequestMessages;
+use crate::grpc::status;
 
 pub(super) const PUBLISH_ASYNC_PATH: &str = "/proto.API/PublishAsync";
 pub(super) const APPEND_PATH: &str = "/liftbridge.v1.Batches/Append";
@@ -44,7 +45,8 @@ fn begin(api: &ApiService, request: Request<Body>, bytes_max: usize) -> Result<R
         encoded(FlatCodec::<_, ()>::default(), answers)
     } else {
         let mut reader = PublishReader::new();
-        let malformed = |error| Status::internal(format!("failed to decode PublishRequest: {error}"));
+        let malformed =
+            |error| status::because("malformed", Status::internal(format!("failed to decode PublishRequest: {error}")));
         let decode = move |bytes| reader.read(bytes).map_err(malformed);
         encoded(AnswerEncoder, api.on_publish_async(request.map(|body| RequestMessages::new(body, bytes_max, decode)))?)
     };
@@ -54,7 +56,7 @@ fn begin(api: &ApiService, request: Request<Body>, bytes_max: usize) -> Result<R
 }
 
 pub(super) fn decode_append(bytes: Bytes) -> Result<AppendRequest, Status> {
-    AppendRequest::decode(bytes).map_err(|error| Status::internal(error.to_string()))
+    AppendRequest::decode(bytes).map_err(|error| status::because("malformed", Status::internal(error.to_string())))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "all decoders have one signature")]
@@ -73,7 +75,10 @@ fn encoded<E: Encoder<Error = Status> + Send + 'static>(
 fn refuse_compression(headers: &HeaderMap) -> Result<(), Status> {
     let Some(encoding) = headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") else { return Ok(()) };
     let encoding = String::from_utf8_lossy(encoding.as_bytes());
-    let mut refusal = Status::unimplemented(format!("Content is compressed with `{encoding}` which isn't supported"));
+    let mut refusal = status::because(
+        "unsupported",
+        Status::unimplemented(format!("Content is compressed with `{encoding}` which isn't supported")),
+    );
     refusal.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
     Err(refusal)
 }

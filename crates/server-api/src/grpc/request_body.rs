@@ -92,7 +92,10 @@ impl Count {
         loop {
             ready!(timer.as_mut().poll(context));
             if timer.deadline() >= deadline {
-                return Poll::Ready(Status::deadline_exceeded(TooSlow::of(self.claim.lock().owner()).to_string()));
+                return Poll::Ready(status::because(
+                    "too-slow",
+                    Status::deadline_exceeded(TooSlow::of(self.claim.lock().owner()).to_string()),
+                ));
             }
             timer.as_mut().reset(deadline);
         }

@@ -12,6 +12,8 @@ use hyper::body::Body as _;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::grpc::status;
+
 /// Each message starts with a flag and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
@@ -48,7 +50,12 @@ impl<T> RequestMessages<T> {
                 Some(Err(status)) if status.code() == Code::Cancelled => return Poll::Ready(Ok(None)),
                 Some(Err(status)) => return Poll::Ready(Err(status)),
                 None if self.length.is_none() && self.begun.is_empty() => return Poll::Ready(Ok(None)),
-                None => return Poll::Ready(Err(Status::internal("the call has ended within a message"))),
+                None => {
+                    return Poll::Ready(Err(status::because(
+                        "malformed",
+                        Status::internal("the call has ended within a message"),
+                    )));
+                }
             }
         }
     }
@@ -76,10 +83,16 @@ impl<T> RequestMessages<T> {
         match flag {
             0 if length <= limit => Ok(length),
             // The words of the gRPC library, which refuses the requests of the other calls.
-            0 => Err(Status::out_of_range(format!(
-                "Error, decoded message length too large: found {length} bytes, the limit is: {limit} bytes"
-            ))),
-            _ => Err(Status::internal(format!("a message has the compression flag {flag}, and its call has none"))),
+            0 => Err(status::because(
+                "too-large",
+                Status::out_of_range(format!(
+                    "Error, decoded message length too large: found {length} bytes, the limit is: {limit} bytes"
+                )),
+            )),
+            _ => Err(status::because(
+                "malformed",
+                Status::internal(format!("a message has the compression flag {flag}, and its call has none")),
+            )),
         }
     }
 

@@ -42,7 +42,11 @@ fn code_of(kind: ErrorKind) -> Code {
 }
 
 fn status(code: Code, text: String, reason: &'static str) -> Status {
-    let mut status = Status::new(code, text);
+    because(reason, Status::new(code, text))
+}
+
+/// Gives a reason to a status that no error of the broker stands behind.
+pub(crate) fn because(reason: &'static str, mut status: Status) -> Status {
     status.metadata_mut().insert(REASON, MetadataValue::from_static(reason));
     status
 }

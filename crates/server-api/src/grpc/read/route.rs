@@ -10,6 +10,7 @@ use tonic::{Status, Streaming};
 
 use super::body::ReadBody;
 use crate::grpc::ApiService;
+use crate::grpc::status;
 use crate::grpc::subscribe::RequestDecoder;
 
 /// The path of `Read` requests.
@@ -23,7 +24,10 @@ pub(crate) async fn serve_read(api: ApiService, request: Request<Body>) -> Resul
 async fn begin(api: &ApiService, request: Request<Body>) -> Result<Response<Body>, Status> {
     let (head, body) = request.into_parts();
     let mut requests = Streaming::new_request(RequestDecoder, body, None, None);
-    let asked = requests.message().await?.ok_or_else(|| Status::internal("the call has no request"))?;
+    let asked = requests
+        .message()
+        .await?
+        .ok_or_else(|| status::because("malformed", Status::internal("the call has no request")))?;
     requests.trailers().await?;
     let request = tonic::Request::from_http(Request::from_parts(head, asked));
     let (headers, batches, _) = api.begin_read(request).await?.into_parts();

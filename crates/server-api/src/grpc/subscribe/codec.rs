@@ -6,6 +6,7 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use super::message::Delivered;
+use crate::grpc::status;
 
 /// How much memory the transport allocates at a time for outgoing bytes.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -57,6 +58,8 @@ impl Decoder for RequestDecoder {
     type Error = Status;
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<SubscribeRequest>, Status> {
-        SubscribeRequest::decode(bytes).map(Some).map_err(|error| Status::internal(error.to_string()))
+        SubscribeRequest::decode(bytes)
+            .map(Some)
+            .map_err(|error| status::because("malformed", Status::internal(error.to_string())))
     }
 }

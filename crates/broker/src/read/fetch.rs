@@ -117,7 +117,7 @@ impl ReadCalls<'_> {
                 tokio::time::timeout(wait.min(WAIT_MAX), reader.committed()).await.unwrap_or(Ok(()))
             }
         };
-        fetched.high_watermark = reader.partition().published_state().seen().high_watermark;
+        fetched.high_watermark = reader.partition().readable_end();
         done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
     }
 }

@@ -12,7 +12,7 @@ use liftbridge_types::{Header, Offset};
 use crate::errors::{GoOn, SubscriptionEnd};
 use crate::read::position::ReadRange;
 use crate::read::read_budget::ReadShare;
-use crate::read::visibility::{Visibility, readable_end};
+use crate::read::visibility::{BatchMarks, Visibility, readable_end};
 use crate::requests::Delivery;
 use crate::state::{RunState, StateSnapshot};
 
@@ -157,8 +157,7 @@ struct Current {
     /// The offsets it spans.
     offsets: Range<Offset>,
     records: Ordered,
-    /// Whether any of its records may have a time to live.
-    may_expire: bool,
+    marks: BatchMarks,
 }
 
 /// The records of one batch, in the order of delivery.
@@ -281,9 +280,9 @@ impl Chunk {
 
     fn next_record(&mut self, range: &mut ReadRange, visibility: Visibility<'_>) -> Result<Option<Record>, BatchError> {
         loop {
-            if let Some(Current { offsets, records, may_expire }) = &mut self.current {
+            if let Some(Current { offsets, records, marks }) = &mut self.current {
                 if let Some(record) = records.next()? {
-                    if *may_expire && visibility.hides(&record) {
+                    if visibility.hides(*marks, &record) {
                         continue;
                     }
                     return Ok(Some(record));
@@ -298,7 +297,7 @@ impl Chunk {
             self.current = Some(Current {
                 offsets: header.base_offset..header.end_offset(),
                 records: Ordered::new(&batch, self.reverse)?,
-                may_expire: header.may_expire,
+                marks: BatchMarks::of(header),
             });
         }
     }
@@ -331,7 +330,8 @@ fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<C
     if reverse {
         passed = span.end..span.end;
     }
-    'full: for batch in batches {
+    let marks = batches.first().map(|batch| BatchMarks::of(batch.header())).unwrap_or_default();
+    'full: for batch in batches.iter().take_while(|batch| BatchMarks::of(batch.header()) == marks) {
         let mut records = Ordered::new(batch, reverse)?;
         while let Some(record) = records.next()? {
             if !span.contains(&record.offset) {
@@ -347,8 +347,7 @@ fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<C
         }
         pass_to(&mut passed, reverse, batch.header().base_offset, batch.header().end_offset());
     }
-    let may_expire = batches.iter().any(|batch| batch.header().may_expire);
-    Ok(Current { offsets: passed, records: Ordered::Listed(copies.into_iter()), may_expire })
+    Ok(Current { offsets: passed, records: Ordered::Listed(copies.into_iter()), marks })
 }
 
 fn pass_to(passed: &mut Range<Offset>, reverse: bool, lowest: Offset, end: Offset) {

@@ -165,8 +165,7 @@ impl Subscription {
         let messages = batches.iter().map(|batch| u64::from(batch.header().record_count)).sum();
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         self.reader.partition.traffic().went_out(messages, bytes);
-        let high_watermark = self.reader.partition.published_state().seen().high_watermark;
-        Ok(BatchDelivery { batches, high_watermark })
+        Ok(BatchDelivery { batches, high_watermark: self.reader.partition.readable_end() })
     }
 
     /// What `deliver` takes from the chunk next. Reads or waits until there is something.

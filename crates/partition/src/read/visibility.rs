@@ -1,7 +1,7 @@
 //! The one rule of what readers see, at every door and from every tier: how far they may read, and which of the
 //! records up to there are hidden.
 
-use liftbridge_commitlog::{Batch, BatchError, LogView, Record};
+use liftbridge_commitlog::{Batch, BatchError, BatchHeader, LogView, Record};
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::context::PartitionContext;
@@ -10,6 +10,23 @@ use crate::state::{PublishedState, StateSnapshot};
 /// The end of what readers get. Later records may still be replaced by another leader.
 pub(super) fn readable_end(seen: &StateSnapshot) -> Offset {
     seen.high_watermark
+}
+
+/// What the rule needs to know of the batch that a record is in. A reader may keep records longer than their batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct BatchMarks {
+    may_expire: bool,
+}
+
+impl BatchMarks {
+    pub(super) fn of(header: &BatchHeader) -> Self {
+        Self { may_expire: header.may_expire }
+    }
+
+    /// A batch without a mark hides nothing, so its records need no look.
+    pub(super) fn are_none(self) -> bool {
+        self == Self::default()
+    }
 }
 
 /// Tells which of the records before the [`readable_end`] a reader gets.
@@ -42,20 +59,25 @@ impl<'a> Visibility<'a> {
         Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
     }
 
-    pub(super) fn hides(self, record: &Record) -> bool {
+    pub(super) fn hides(self, marks: BatchMarks, record: &Record) -> bool {
+        marks.may_expire && self.has_expired(record)
+    }
+
+    fn has_expired(self, record: &Record) -> bool {
         let needed_from = || self.tombstones_from.min(tombstones_from(self.state, self.view));
         self.view.has_expired(record, self.now) && !(record.is_tombstone() && record.offset >= needed_from())
     }
 
     /// The batch without the records that are hidden.
     pub(super) fn visible_part(self, batch: Batch) -> Result<Batch, BatchError> {
-        if !batch.header().may_expire {
+        let marks = BatchMarks::of(batch.header());
+        if marks.are_none() {
             return Ok(batch);
         }
         let mut gone = Vec::new();
         for record in batch.records() {
             let record = record?;
-            if self.hides(&record) {
+            if self.hides(marks, &record) {
                 gone.push(record.offset);
             }
         }

@@ -7,6 +7,7 @@ use liftbridge_types::Offset;
 use super::{AtEnd, Subscription};
 use crate::errors::SubscriptionEnd;
 use crate::read::position::ReadRange;
+use crate::read::visibility::BatchMarks;
 
 /// How long the search may take. A request that another server has passed on ends after seven seconds.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
@@ -20,7 +21,8 @@ impl Subscription {
         // Usually the last batch is in memory, and has a record at each of its offsets.
         let tail = self.reader.view.read_tail(last, end, 1).unwrap_or_default();
         if tail.first().map(|batch| batch.header()).is_some_and(|header| {
-            !header.may_expire && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
+            BatchMarks::of(header).are_none()
+                && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
         }) {
             return Some(last);
         }

@@ -24,8 +24,13 @@ pub trait LedLog: Debug + Send + Sync + 'static {
     /// The epoch of the leadership.
     fn epoch(&self) -> LeaderEpoch;
 
-    /// Whether the leadership lasts, and no other server can lead.
-    fn is_led(&self) -> bool;
+    /// Whether the leadership lasts, as far as this server knows.
+    fn lasts(&self) -> bool;
+
+    /// Whether the server has its lease, too. Then no other server can lead.
+    fn is_led(&self) -> bool {
+        self.lasts() && !self.replica().is_lapsed()
+    }
 
     /// The time of the server's clock.
     fn now(&self) -> Timestamp;
@@ -35,7 +40,7 @@ pub trait LedLog: Debug + Send + Sync + 'static {
     fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>>;
 }
 
-/// Why a request has no answer. Unless it is `Loading`, its change may have been made.
+/// Why a request has no answer. After `Loading` and `NotLeader`, none of its records is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeeperError {
     /// Another server leads the partition, or may lead it.
@@ -44,7 +49,7 @@ pub enum KeeperError {
     /// The log is not committed or not read yet.
     #[error("the partition is being loaded")]
     Loading,
-    /// The records were not committed in time.
+    /// The outcome did not come in time, or is not known for another reason.
     #[error("the records were not committed in time")]
     Late,
     /// A record was not acknowledged.

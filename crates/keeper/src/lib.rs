@@ -9,7 +9,8 @@
 //!   the server's lease lasts.
 //! - **Holding answers** until the records that they depend on are committed. Requests that come meanwhile share the
 //!   next sync.
-//! - **Records of others,** such as those of a restore. A request sees every record that was committed before it.
+//! - **Records of others,** such as those of a restore. If a machine follows its log, a request sees every record that
+//!   was committed before it.
 //! - **Damage,** failed writes, timers, and telling operators of a full table.
 
 mod keeper;

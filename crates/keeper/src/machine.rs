@@ -24,9 +24,11 @@ pub trait Machine: Debug + Send + 'static {
     const TABLE: &'static SharedTable;
     /// How long a request waits for the machine to be loaded.
     const LOAD_PATIENCE: Duration;
+    /// Whether it gets the records after [`Self::begin`], too: its own ones, and those that others have published.
+    /// That costs a read for each write.
+    const FOLLOWS_LOG: bool;
 
-    /// Takes in a committed record. It gets every record in the order of the log, also after [`Self::begin`]: its own
-    /// ones, and those that others have published.
+    /// Takes in a committed record. It gets the records in the order of the log.
     ///
     /// # Errors
     /// Why the record is skipped.
@@ -49,11 +51,11 @@ pub trait Machine: Debug + Send + 'static {
     /// What the keeper has to do for it.
     fn effects(&mut self) -> &mut Effects<Self::Answer>;
 
-    /// All its records are committed and replayed, except those that are still among its effects.
+    /// All its records are committed, except those that are still among its effects.
     fn on_committed(&mut self) {}
 
-    /// Some of its records were refused, and the later ones are dropped. It goes back to what it has replayed, if it
-    /// can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
+    /// Some of its records were refused or the lease has lapsed, and the later records are dropped. It goes back to what
+    /// it has replayed, if it can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
     fn rewind(&mut self) -> bool {
         false
     }

@@ -1,6 +1,8 @@
 //! One machine for one leadership, as requests see it.
 
 mod task;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -92,12 +94,11 @@ impl Commit<'_> {
     /// # Errors
     /// See [`KeeperError`].
     pub async fn wait(mut self) -> Result<(), KeeperError> {
-        if let Some(write) = &mut self.dependence {
-            let outcome = timeout(COMMIT_PATIENCE, write.wait_for(Option::is_some)).await;
-            let outcome = outcome.map_err(|_| KeeperError::Late)?.ok().and_then(|outcome| outcome.clone());
-            outcome.unwrap_or(Err(KeeperError::NotLeader))?;
-        }
-        self.skip()
+        let Some(write) = &mut self.dependence else { return self.skip() };
+        let outcome = timeout(COMMIT_PATIENCE, write.wait_for(Option::is_some)).await;
+        outcome.ok().and_then(|outcome| outcome.ok()?.clone()).unwrap_or(Err(KeeperError::Late))?;
+        // The records are stored, so the client must not hear `NotLeader`.
+        self.skip().map_err(|_| KeeperError::Late)
     }
 
     /// Does not wait, because the result depends only on committed records.
@@ -159,7 +160,7 @@ impl<M: Machine> Shard<M> {
         &self,
         request: impl FnOnce(&mut Loaded<M>) -> T,
     ) -> Result<(T, Commit<'_>), KeeperError> {
-        self.until_followed(self.log.replica().readable_end()).await?;
+        self.until_followed(self.end_to_follow()).await?;
         let mut loaded = self.loaded.lock();
         let loaded = loaded.as_mut().ok_or(KeeperError::NotLeader)?;
         if loaded.machine.effects().records.len() >= WAITING_RECORDS_MAX {
@@ -175,6 +176,11 @@ impl<M: Machine> Shard<M> {
             self.wake();
         }
         Ok((result, Commit { log: &*self.log, dependence: loaded.settle() }))
+    }
+
+    /// The offset before which a loaded machine must have all records.
+    fn end_to_follow(&self) -> Offset {
+        if M::FOLLOWS_LOG { self.log.replica().readable_end() } else { Offset::ZERO }
     }
 
     async fn until_followed(&self, end: Offset) -> Result<(), KeeperError> {

@@ -70,10 +70,9 @@ impl LedLog for OwnLog {
         self.epoch
     }
 
-    fn is_led(&self) -> bool {
+    fn lasts(&self) -> bool {
         self.node.upgrade().is_some_and(|node| node.member.lifecycle.is_running())
             && self.partition.is_led_here_under(self.epoch)
-            && !self.replica.is_lapsed()
     }
 
     fn now(&self) -> Timestamp {

@@ -46,6 +46,7 @@ impl Machine for Cursors {
         remedy: "remove some with `liftbridge-admin cursors delete` or `groups delete`; the stream has their names and owners",
     };
     const LOAD_PATIENCE: Duration = Duration::from_secs(5);
+    const FOLLOWS_LOG: bool = true;
 
     fn replay(&mut self, record: &Record) -> Result<(), String> {
         self.committed.take_in(record);

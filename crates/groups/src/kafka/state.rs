@@ -48,7 +48,6 @@ pub struct Groups {
     timers: BTreeSet<(Millis, String)>,
     pub(super) holdings: Holdings,
     now: Millis,
-    has_begun: bool,
     pub(super) effects: Effects<Deferred>,
 }
 
@@ -57,18 +56,16 @@ impl Machine for Groups {
 
     const TABLE: &'static SharedTable = &MEMORY;
     const LOAD_PATIENCE: Duration = Duration::from_secs(2);
-
     /// After the loading, the groups are ahead of their records: members that join are in none.
+    const FOLLOWS_LOG: bool = false;
+
     fn replay(&mut self, Record { key, value, headers, .. }: &Record) -> Result<(), String> {
-        if self.has_begun {
-            return Ok(());
-        }
         self.take_in(key.as_deref().unwrap_or_default(), value, headers).map_err(|error| error.to_string())
     }
 
     /// Starts the sessions and timers of the groups that the log had.
     fn begin(&mut self, now: Millis) {
-        (self.now, self.has_begun) = (now, true);
+        self.now = now;
         for id in Vec::from_iter(self.entries.keys().cloned()) {
             self.change(&id, |group, _| group.members.values_mut().for_each(|member| member.heard_at = now));
         }
@@ -98,7 +95,7 @@ impl Machine for Groups {
 impl Groups {
     pub fn new(rules: GroupRules, now: Millis) -> Self {
         let (entries, timers, holdings, effects) = Default::default();
-        Self { rules, entries, timers, holdings, now, has_begun: false, effects }
+        Self { rules, entries, timers, holdings, now, effects }
     }
 
     pub(super) fn take_in(&mut self, key: &[u8], value: &[u8], headers: &[Header]) -> Result<(), DecodeError> {

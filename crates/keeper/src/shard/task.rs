@@ -20,6 +20,8 @@ use crate::machine::{Machine, Millis};
 
 /// The pause before a machine is loaded again after a failure. On a full disk, every write fails.
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
+/// How often a task without the lease looks whether it is back, so that the timers of its machine run again.
+const LEASE_POLL: Millis = 500;
 
 /// What a read of the log finds.
 enum Found<'a> {
@@ -34,9 +36,9 @@ impl<M: Machine> Shard<M> {
         let Err(failure) = async { self.serve(self.load(make(self.now())).await?).await }.await;
         self.progress.send_replace(Progress::Over(failure.clone()));
         if let Some(loaded) = self.loaded.lock().take() {
-            for write in loaded.writing.into_iter().chain([loaded.next_write]) {
-                write.send_replace(Some(Err(failure.clone())));
-            }
+            let unknown = if failure == KeeperError::NotLeader { KeeperError::Late } else { failure.clone() };
+            loaded.writing.inspect(|writing| drop(writing.send_replace(Some(Err(unknown)))));
+            loaded.next_write.send_replace(Some(Err(failure.clone())));
         }
         if self.log.is_led() {
             let route = self.log.replica().route();
@@ -77,8 +79,15 @@ impl<M: Machine> Shard<M> {
     async fn serve(&self, mut followed: Offset) -> Result<Infallible, KeeperError> {
         loop {
             let changed = pin!(self.log.replica().published_state().changed());
-            if !self.log.is_led() {
+            if !self.log.lasts() {
                 return Err(KeeperError::NotLeader);
+            }
+            if !self.log.is_led() {
+                // The lease may return. A new machine would have to read the log, and would lack what is in no record.
+                self.change(|loaded| loaded.rewind(KeeperError::NotLeader))?;
+                followed = self.follow(followed).await?;
+                self.until_news(changed, Some(self.now() + LEASE_POLL)).await;
+                continue;
             }
             followed = self.follow(followed).await?;
             let (records, deadline) = self.change(|loaded| {
@@ -92,29 +101,51 @@ impl<M: Machine> Shard<M> {
                 self.until_news(changed, deadline).await;
                 continue;
             }
-            let written = self.write(records).await;
-            // Some records may be committed although others were refused.
-            followed = self.follow(followed).await?;
+            let written = self.follow_during(self.write(records), &mut followed).await?;
             self.change(|loaded| loaded.end_write(written))?;
         }
     }
 
+    /// Follows the log until a write has ended. A write is committed in parts, and requests wait until the machine has
+    /// each part that is.
+    async fn follow_during<T>(&self, write: impl Future<Output = T>, followed: &mut Offset) -> Result<T, KeeperError> {
+        let mut write = pin!(write);
+        let written = loop {
+            let changed = pin!(self.log.replica().published_state().changed());
+            match self.follow(*followed).await {
+                Ok(end) => *followed = end,
+                Err(failure) => {
+                    write.await;
+                    return Err(failure);
+                }
+            }
+            tokio::select! { biased; written = &mut write => break written, () = changed, if M::FOLLOWS_LOG => {} }
+        };
+        *followed = self.follow(*followed).await?;
+        Ok(written)
+    }
+
     /// Waits for every outcome, even after a refusal: no machine may be loaded while records are on their way.
-    async fn write(&self, records: Vec<Message>) -> Result<(), PublishError> {
-        let mut failure: Option<PublishError> = None;
+    async fn write(&self, records: Vec<Message>) -> Result<(), KeeperError> {
+        let (mut failure, mut has_stored) = (None::<PublishError>, false);
         for outcome in self.log.append(records).await {
-            if let Err(refusal) = outcome.await.unwrap_or(Err(PublishError::Closed))
-                && failure.as_ref().is_none_or(|_| refusal.may_be_stored())
-            {
-                failure = Some(refusal);
+            match outcome.await.unwrap_or(Err(PublishError::Closed)) {
+                Ok(_) => has_stored = true,
+                Err(refusal) if failure.is_none() || refusal.may_be_stored() => failure = Some(refusal),
+                Err(_) => {}
             }
         }
-        failure.map_or(Ok(()), Err)
+        match failure {
+            None => Ok(()),
+            // All requests of a write get one outcome, and the refusal is not true for all of them.
+            Some(refusal) if has_stored && !refusal.may_be_stored() => Err(KeeperError::Late),
+            Some(refusal) => Err(KeeperError::Write(refusal)),
+        }
     }
 
     /// Gives the machine the records that were committed from `start` on. Returns their end.
     async fn follow(&self, start: Offset) -> Result<Offset, KeeperError> {
-        let end = self.log.replica().readable_end();
+        let end = self.end_to_follow();
         if end <= start {
             return Ok(start);
         }
@@ -186,22 +217,30 @@ impl<M: Machine> Loaded<M> {
     ///
     /// # Errors
     /// When the machine may differ from its log.
-    fn end_write(&mut self, written: Result<(), PublishError>) -> Result<(), KeeperError> {
+    fn end_write(&mut self, written: Result<(), KeeperError>) -> Result<(), KeeperError> {
         match &written {
             Ok(()) => self.machine.on_committed(),
-            Err(refusal) => {
-                let failure = KeeperError::Write(refusal.clone());
-                // The later records were made on top of the refused ones.
-                self.machine.effects().records.clear();
-                if refusal.may_be_stored() || !self.machine.rewind() {
-                    return Err(failure);
-                }
-                std::mem::take(&mut self.next_write).send_replace(Some(Err(failure)));
-            }
+            Err(KeeperError::Write(refusal)) if refusal.may_be_stored() => return written,
+            // The later records were made on top of the refused ones.
+            Err(failure) => self.rewind(failure.clone())?,
         }
         if let Some(writing) = self.writing.take() {
-            writing.send_replace(Some(written.map_err(KeeperError::Write)));
+            writing.send_replace(Some(written));
         }
+        Ok(())
+    }
+
+    /// Drops the records that wait, and gives `failure` to their requests.
+    ///
+    /// # Errors
+    /// When the machine cannot go back.
+    fn rewind(&mut self, failure: KeeperError) -> Result<(), KeeperError> {
+        if !self.machine.rewind() {
+            // The records stay, so that a request depends on them until the machine is unloaded.
+            return Err(failure);
+        }
+        self.machine.effects().records.clear();
+        std::mem::take(&mut self.next_write).send_replace(Some(Err(failure)));
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
 //! The state that this server keeps on internal streams. A new kind is a [`Machine`](liftbridge_keeper::Machine), a
-//! row in `streams/internal` and a field here.
+//! row in [`liftbridge_types::internal_streams`] and a field here. `archive/restore/positions` restores it.
 
 use std::sync::Arc;
 

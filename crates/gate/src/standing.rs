@@ -4,16 +4,12 @@ use std::sync::Arc;
 
 use liftbridge_auth::{AccessMode, Action, Explanation, Identity, Kind, Resource, Rights, Rule};
 use liftbridge_policy_file::PolicyFile;
-use liftbridge_types::KAFKA_GROUPS;
+use liftbridge_types::internal_streams::{self, Keeps};
 
 use crate::accounts::Allowances;
 use crate::gate::{Shared, View};
 use crate::needs::Need;
 use crate::refusal::Refusal;
-
-const CURSORS: &str = "__cursors";
-const ACTIVITY: &str = "__activity";
-const AUDIT: &str = "__audit";
 
 /// The actions that the Go server checks against its Casbin files.
 const CHECKED_BY_GO: [Action; 11] = [
@@ -60,8 +56,9 @@ impl Standing {
 
     /// What `enforce` would answer.
     pub(crate) fn allows(&self, Need { action, resource }: Need<'_>) -> bool {
+        let is_never_free = || internal_streams::named(resource.name).is_some_and(|stream| !stream.was_free);
         match &self.view.file {
-            _ if action == Action::Publish && matches!(resource.name, CURSORS | ACTIVITY) => false,
+            _ if action == Action::Publish && is_never_free() => false,
             _ if self.is_superuser => true,
             Some(file) => self.file_allows(file, action, resource),
             // Clients ask this first. The answer has only what they may see.
@@ -99,14 +96,16 @@ impl Standing {
     /// Whether the client may learn that the resource exists.
     pub(crate) fn sees(&self, resource: Resource<'_>) -> bool {
         let sees_all = self.view.mode != AccessMode::Enforce || self.is_superuser || self.view.file.is_some();
-        // Clients count the partitions of the cursors before they set one, and those of Kafka's groups to list them.
-        sees_all || [CURSORS, KAFKA_GROUPS].map(Resource::stream).contains(&resource) || self.rights.sees(resource)
+        // Clients count the partitions of a table to find the server that keeps a key.
+        let is_table = || internal_streams::named(resource.name).is_some_and(|stream| stream.keeps == Keeps::Table);
+        sees_all || resource.kind == Kind::Stream && is_table() || self.rights.sees(resource)
     }
 }
 
-/// Whether the request would forge audit records, or those of Kafka's groups. That is refused in every mode.
+/// Whether the request would forge records of the servers, such as audit records. That is refused in every mode.
 pub(crate) fn forges_records(gate: &Shared, need: Need<'_>) -> bool {
-    [AUDIT, KAFKA_GROUPS].into_iter().any(|stream| {
-        need == Need::on(Action::Publish, stream) && gate.broker().is_ok_and(|broker| broker.is_servers_stream(stream))
-    })
+    let stream = need.resource.name;
+    internal_streams::was_free(stream)
+        && need == Need::on(Action::Publish, stream)
+        && gate.broker().is_ok_and(|broker| broker.is_servers_stream(stream))
 }

@@ -30,6 +30,7 @@ mod topic_configs;
 mod trace_context;
 mod unprintable;
 
+pub mod internal_streams;
 pub mod span_attributes;
 
 pub use ack_policy::AckPolicy;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use liftbridge_types::KAFKA_GROUPS;
+use liftbridge_types::internal_streams;
 
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,7 +70,7 @@ impl<'a> Resource<'a> {
     /// Whether only a rule with its full name reaches it. This keeps `*` away from the servers' own streams. Users
     /// have streams that begin with `__` too, such as Debezium's heartbeats.
     pub(super) fn is_hidden(self) -> bool {
-        self.kind == Kind::Stream && matches!(self.name, "__activity" | "__audit" | "__cursors" | KAFKA_GROUPS)
+        self.kind == Kind::Stream && internal_streams::is_reserved(self.name)
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::broker::KafkaCalls;
 use crate::cluster::CATCHING_UP_PATIENCE;
 use crate::own_streams::make_own_stream;
-use crate::streams::{GROUPS_OF_KAFKA, is_half_restored};
+use crate::streams::{GROUPS_OF_KAFKA, definition_of, is_half_restored};
 
 /// How long a move looks for the coordinator. Its client asks again.
 const MOVE_PATIENCE: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ impl KafkaCalls<'_> {
     /// # Errors
     /// When the cluster cannot create it now, or a user's stream has the name.
     pub async fn make_groups_stream(self) -> Result<Arc<Stream>, KafkaGroupsError> {
-        let made = make_own_stream(self.node, GROUPS_OF_KAFKA.definition(self.now())).await;
+        let made = make_own_stream(self.node, definition_of(GROUPS_OF_KAFKA, self.now())).await;
         made.inspect_err(|error| tracing::debug!(%error, "`{KAFKA_GROUPS}` was not created"))
             .map_err(|_| KafkaGroupsError::NoCoordinator)?;
         self.groups_stream().ok_or(KafkaGroupsError::Taken)

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 use crate::config::ActivityConfig;
 use crate::node::Node;
 use crate::own_streams::make_own_stream;
-use crate::streams::ACTIVITY;
+use crate::streams::{ACTIVITY, definition_of};
 
 /// How many events are published at most before the cluster commits that they are.
 const BURST_MAX: usize = 100;
@@ -85,8 +85,11 @@ async fn publish_what_waits(broker: &Broker, config: &ActivityConfig, subject: &
     let node = &broker.node;
     // Recording starts first, so that the creation of the stream is its first event.
     record(node, true).await?;
-    make_own_stream(node, CreateStream { subject: subject.clone(), ..ACTIVITY.definition(node.replicas.clock.now()) })
-        .await?;
+    make_own_stream(
+        node,
+        CreateStream { subject: subject.clone(), ..definition_of(ACTIVITY, node.replicas.clock.now()) },
+    )
+    .await?;
     loop {
         let (published, outcome) = publish_in_order(broker, config, &first_waiting(node)).await;
         let Some(published) = published else { return outcome };

@@ -15,7 +15,7 @@ use thiserror::Error;
 use crate::broker::OwnStreamCalls;
 use crate::own_streams::make_own_stream;
 use crate::publish::Publisher;
-use crate::streams::AUDIT;
+use crate::streams::{AUDIT, definition_of};
 
 /// How long the stream's creation and the acknowledgements may take together.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ impl OwnStreamCalls<'_> {
     /// See [`AuditStreamError`]. Some of the lines may be stored even so.
     pub async fn publish_audit(self, lines: &[Vec<u8>]) -> Result<(), AuditStreamError> {
         let publishing = async {
-            let made = make_own_stream(self.node, AUDIT.definition(self.node.replicas.clock.now())).await;
+            let made = make_own_stream(self.node, definition_of(AUDIT, self.node.replicas.clock.now())).await;
             made.map_err(|error| AuditStreamError::NotCreated(error.to_string()))?;
             match self.node.member.is_stream_own(AUDIT.name) {
                 Some(true) => Ok(self.publish_lines(lines).await?),
@@ -128,7 +128,7 @@ mod tests {
     #[tokio::test]
     async fn a_users_stream_of_an_earlier_version_is_not_taken_over() {
         let broker = start().await;
-        let users = CreateStream { replicas: ReplicaCount::Exactly(1), ..AUDIT.definition(Timestamp::EPOCH) };
+        let users = CreateStream { replicas: ReplicaCount::Exactly(1), ..definition_of(AUDIT, Timestamp::EPOCH) };
         make_own_stream(&broker.node, users).await.unwrap();
         assert!(matches!(broker.own_streams().publish_audit(&[b"one".to_vec()]).await, Err(AuditStreamError::Taken)));
         assert!(!broker.own_streams().has_audit_stream() && !broker.is_servers_stream(AUDIT.name));

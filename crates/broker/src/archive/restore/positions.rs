@@ -18,6 +18,8 @@ use crate::errors::ArchiveCallError;
 use crate::node::Node;
 use crate::streams::CURSORS;
 
+/// The internal streams whose state a restore brings back.
+const TABLES: [&str; 2] = [CURSORS.name, KAFKA_GROUPS];
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
 /// How long a restore looks for the coordinator of Kafka's groups.
@@ -44,12 +46,13 @@ struct RestoredPartition {
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
-    let stored = read_table(plan, CURSORS.name).await?.into_iter().filter_map(|(key, value)| {
+    let [cursors, kafka] = TABLES;
+    let stored = read_table(plan, cursors).await?.into_iter().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
     });
     let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
-    Ok(Positions { cursors: stored.chain(imported).collect(), kafka: read_table(plan, KAFKA_GROUPS).await? })
+    Ok(Positions { cursors: stored.chain(imported).collect(), kafka: read_table(plan, kafka).await? })
 }
 
 async fn read_table(plan: &Plan, name: &str) -> Result<Table, ArchiveCallError> {
@@ -178,4 +181,17 @@ async fn publish(broker: &Broker, stream: &str, records: Vec<(PartitionId, Messa
         try_join_all(Vec::from_iter(stored)).await.map_err(|error| unfinished(&error))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::internal_streams::{ALL, Keeps};
+
+    use super::*;
+
+    #[test]
+    fn a_restore_brings_back_every_table() {
+        let tables = ALL.iter().filter(|stream| stream.keeps == Keeps::Table).map(|stream| stream.name);
+        assert_eq!(Vec::from_iter(tables), TABLES);
+    }
 }

@@ -9,18 +9,20 @@ use liftbridge_types::Subject;
 use crate::config::CursorsConfig;
 use crate::node::Node;
 use crate::own_streams::make_own_stream;
-use crate::streams::{CURSORS, InternalStream};
+use crate::streams::{CURSORS, definition_of};
 
 /// The pause after a failed attempt to create the stream.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Waits until this server is the controller, and then creates the stream, unless it exists.
 pub(crate) async fn make_cursors_stream(node: Weak<Node>, config: CursorsConfig, subject: Subject) {
-    let stream = InternalStream { partitions: config.partitions, replicas: config.replicas, ..CURSORS };
+    let mut stream = CURSORS;
+    stream.partitions = config.partitions;
+    stream.replicas = config.replicas;
     let Some(mut standing) = node.upgrade().map(|node| node.member.standing.clone()) else { return };
     while standing.wait_for(|standing| standing.part == Part::Controller).await.is_ok() {
         let Some(node) = node.upgrade().filter(|node| node.member.lifecycle.is_running()) else { return };
-        let definition = stream.definition(node.replicas.clock.now());
+        let definition = definition_of(stream, node.replicas.clock.now());
         match make_own_stream(&node, CreateStream { subject: subject.clone(), ..definition }).await {
             Ok(()) => return,
             Err(error) => tracing::warn!(%error, "could not create the cursors stream; trying again"),

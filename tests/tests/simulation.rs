@@ -64,6 +64,7 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
         ("messages from Kafka's clients", 30),
         ("duplicates", 200),
         ("positions of groups", 500),
+        ("stored commits of members", 300),
         ("answers about cursors", 50),
         ("answers about Kafka's offsets", 50),
         ("records fetched", 100),

@@ -15,6 +15,7 @@ const TRIES: usize = 32;
 pub(super) struct Seen {
     pub(super) offset: Offset,
     pub(super) time: Timestamp,
+    pub(super) key: bytes::Bytes,
     pub(super) value: Vec<u8>,
     /// The offsets of its batch.
     pub(super) batch: Range<Offset>,
@@ -98,6 +99,7 @@ pub(super) fn read_tail(view: &LogView, start: Offset, end: Offset) -> Result<Op
 
 fn records(batch: &Batch) -> Result<Vec<Seen>, Nonsense> {
     let seen = |record: liftbridge_commitlog::Record| Seen {
+        key: record.key.unwrap_or_default(),
         offset: record.offset,
         time: record.time,
         value: record.value.to_vec(),

@@ -23,10 +23,14 @@ pub(super) enum Excuse {
     ExpiredProducer,
     /// A replica has removed batches whose stamps its table lacks. It still must not store a repetition of them.
     UnreadStamps,
+    /// A reader of a compacted stream passes some offsets.
+    CompactedGap,
+    /// A reader passes offsets that some replica has removed, or was asked to remove. It may have read another one.
+    RemovedGap,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::GivenUp,
         Self::Rot,
         Self::OlderFiles,
@@ -37,6 +41,8 @@ impl Excuse {
         Self::ShortMemory,
         Self::ExpiredProducer,
         Self::UnreadStamps,
+        Self::CompactedGap,
+        Self::RemovedGap,
     ];
 
     /// Its name in the summary.
@@ -52,6 +58,8 @@ impl Excuse {
             Self::ShortMemory => "excuse: short memory for producers",
             Self::ExpiredProducer => "excuse: first message of an expired producer",
             Self::UnreadStamps => "excuse: table without the stamps of removed batches",
+            Self::CompactedGap => "excuse: gap in a compacted stream",
+            Self::RemovedGap => "excuse: gap of removed messages",
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) use reading::Given;
 /// How long a clean stop may take.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Stands for the time in which the doors of a stopping server answer their last calls.
+/// A stopping server waits until its publishers have their answers, as the doors do. It looks this often.
 const DRAINING: Duration = Duration::from_millis(100);
 
 /// The parameters of a process.
@@ -249,6 +249,7 @@ impl Parts {
         let (probe, start) = begun.map_err(|error| error.to_string())?;
         self.witness.set_probe(Some(probe.clone()));
         let (broker, gate) = (probe.broker(), Gate::in_front_of(&probe.broker()));
+        let unanswered = Arc::new(());
         let starting = async {
             start.finish().await.map_err(|error| error.to_string())?;
             let visitor = gate.visit(Arrival { door: Door::Grpc, transport: Transport::Local });
@@ -257,7 +258,17 @@ impl Parts {
             kafka.serve(&broker, gate.clone()).await;
             let (links, witness, outbox) = (Arc::clone(&self.links), Arc::clone(&self.witness), self.outbox.clone());
             let (broker, kafka) = (broker.clone(), Arc::new(kafka));
-            *self.client.lock() = Some(Client { probe, broker, gate, caller, kafka, links, witness, outbox });
+            *self.client.lock() = Some(Client {
+                probe,
+                broker,
+                gate,
+                caller,
+                kafka,
+                links,
+                witness,
+                outbox,
+                unanswered: Arc::downgrade(&unanswered),
+            });
             std::future::pending().await
         };
         tokio::select! {
@@ -266,8 +277,13 @@ impl Parts {
             _ = stopped => {}
         }
         broker.leaderships().transfer_leaderships().await;
-        if let Ok(reason) = tokio::time::timeout(DRAINING, broker.expelled()).await {
-            return Err(reason);
+        for _ in 0..STOP_PATIENCE.as_millis() / DRAINING.as_millis() {
+            if let Ok(reason) = tokio::time::timeout(DRAINING, broker.expelled()).await {
+                return Err(reason);
+            }
+            if Arc::strong_count(&unanswered) == 1 {
+                break;
+            }
         }
         broker.shutdown(Shutdown::Graceful(STOP_PATIENCE)).await;
         Ok("it has stopped".to_owned())

@@ -114,6 +114,8 @@ pub(super) struct Read {
     pub(super) partition: PartitionKey,
     pub(super) from: Offset,
     pub(super) records: Vec<(Offset, Vec<u8>)>,
+    /// The offset at which the client goes on, if the answer names one.
+    pub(super) end: Option<Offset>,
 }
 
 /// The ways to read a partition.

@@ -1,11 +1,11 @@
 //! Rule: once a later member has committed a position, a consumer whose membership had ended by then can no longer
-//! commit one.
+//! commit one. That holds in the order of the answers, and in the order of the records in `__cursors`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{ClusterState, Group, GroupMember, LogIndex};
-use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
+use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset};
 
 use super::{GroupPlace, Verdict};
 
@@ -29,6 +29,18 @@ pub(in crate::simulation::cluster) struct Memberships {
     stays: BTreeMap<Stay, Option<GroupEpoch>>,
     /// The confirmed commits, by the number of requests at that time. The value is the epoch that the member knew.
     taken: BTreeMap<GroupPlace, Vec<(u64, GroupEpoch)>>,
+    logs: BTreeMap<GroupPlace, Logged>,
+}
+
+/// The records of one position. A record does not name its writer, so each request for its value may have made it.
+#[derive(Debug, Default)]
+struct Logged {
+    /// The requests for each value. `None` = a move.
+    sent: BTreeMap<Offset, Vec<Option<Commit>>>,
+    /// The offset after the last record that was checked.
+    end: Offset,
+    /// The writer of some record has known at least this epoch.
+    latest: Option<GroupEpoch>,
 }
 
 /// The commit of a member.
@@ -61,13 +73,45 @@ impl Memberships {
     pub(in crate::simulation::cluster) fn on_committed(
         &mut self,
         place: &GroupPlace,
-        Commit { consumer, since, epoch }: &Commit,
+        commit: &Commit,
         asked: u64,
         count: u64,
     ) -> Verdict {
         let taken = self.taken.entry(place.clone()).or_default();
         let latest = taken.iter().filter(|(at, _)| *at < asked).map(|(_, epoch)| *epoch).max();
-        taken.push((count, *epoch));
+        taken.push((count, commit.epoch));
+        self.check(place, commit, latest)
+    }
+
+    /// Notes a request that the group shall go on at `next`.
+    pub(in crate::simulation::cluster) fn on_sent(&mut self, place: GroupPlace, next: Offset, commit: Option<Commit>) {
+        self.logs.entry(place).or_default().sent.entry(next).or_default().push(commit);
+    }
+
+    /// Checks the committed record at `offset` of `__cursors`. Returns whether it is new, and the commit of a member.
+    pub(in crate::simulation::cluster) fn on_stored(
+        &mut self,
+        place: &GroupPlace,
+        offset: Offset,
+        next: Offset,
+    ) -> Result<bool, String> {
+        let Some(log) = self.logs.get_mut(place).filter(|log| offset >= log.end) else { return Ok(false) };
+        log.end = offset.next();
+        let writers = log.sent.get(&next).and_then(|sent| sent.iter().cloned().collect::<Option<Vec<_>>>());
+        let Some(writers) = writers else { return Ok(false) };
+        let before = log.latest;
+        log.latest = before.max(writers.iter().map(|commit| commit.epoch).min());
+        let verdicts = writers.iter().map(|commit| self.check(place, commit, before));
+        verdicts.reduce(Result::or).unwrap_or(Ok(())).map(|()| true)
+    }
+
+    /// `latest` is the epoch that an earlier committer knew.
+    fn check(
+        &self,
+        place: &GroupPlace,
+        Commit { consumer, since, .. }: &Commit,
+        latest: Option<GroupEpoch>,
+    ) -> Verdict {
         let stay = |began| (place.group.clone(), consumer.clone(), began);
         let ended = self.stays.range(stay(GroupEpoch::new(0))..=stay(*since)).next_back().and_then(|(_, ended)| *ended);
         match ended.zip(latest).filter(|(ended, latest)| ended <= latest) {
@@ -104,5 +148,14 @@ mod tests {
         assert_eq!(commit(&b, 6, 8, 11), Ok(()));
         assert_eq!(commit(&a, 5, 6, 10), Ok(()), "it is told late, and may have been stored before");
         assert!(commit(&a, 5, 6, 12).is_err());
+
+        // These three requests overlap.
+        for (id, since, epoch, next) in [(&a, 5, 6, 20), (&b, 6, 8, 21), (&a, 5, 6, 22)] {
+            let commit = Commit { consumer: id.clone(), since: GroupEpoch::new(since), epoch: GroupEpoch::new(epoch) };
+            memberships.on_sent(place.clone(), Offset::new(next), Some(commit));
+        }
+        let mut store = |offset, next| memberships.on_stored(&place, Offset::new(offset), Offset::new(next));
+        assert_eq!([store(0, 20), store(1, 21), store(0, 20)], [Ok(true), Ok(true), Ok(false)]);
+        assert!(store(2, 22).is_err());
     }
 }

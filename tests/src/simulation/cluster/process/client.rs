@@ -1,6 +1,6 @@
 //! A client that is connected to one process. Its requests pass the gate.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Probe};
@@ -24,6 +24,8 @@ pub(in crate::simulation::cluster) struct Client {
     pub(super) links: Arc<Links>,
     pub(super) witness: Arc<Witness>,
     pub(super) outbox: Outbox,
+    /// Each publish holds this until it has its answer.
+    pub(super) unanswered: Weak<()>,
 }
 
 impl Client {

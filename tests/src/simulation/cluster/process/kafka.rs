@@ -76,9 +76,11 @@ impl Client {
         }
         answer.error_code.check().ok()?;
         let (mut bytes, mut records) = (answer.records.into_bytes(), Vec::new());
+        let mut end = None;
         while !bytes.is_empty() {
             let batch = KafkaBatch::take_from(&mut bytes).expect("a fetched batch is valid");
             let base = batch.end_offset() - i64::from(batch.head().last_offset_delta) - 1;
+            end = Some(Offset::new(batch.end_offset().cast_unsigned()));
             let unpacked = batch.records(usize::MAX).expect("a fetched batch can be unpacked");
             let visited = unpacked.visit(|_, record| {
                 let offset = Offset::new(base.cast_unsigned()).plus(record.offset_delta.into());
@@ -87,7 +89,7 @@ impl Client {
             });
             visited.expect("fetched records are valid");
         }
-        self.say(Said::Read(Read { way: ReadWay::Kafka, partition: target.key, from, records }));
+        self.say(Said::Read(Read { way: ReadWay::Kafka, partition: target.key, from, records, end }));
         Some(())
     }
 

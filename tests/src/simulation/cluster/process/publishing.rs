@@ -59,7 +59,9 @@ impl Client {
     fn reporter(&self, request: u64, parcel: &Parcel) -> impl FnOnce(PublishOutcome) + Send + use<> {
         let Self { links, witness, outbox, .. } = self.clone();
         let (number, count, ack_policy) = (parcel.number(), parcel.count().into(), parcel.ack_policy);
+        let unanswered = self.unanswered.upgrade();
         move |outcome| {
+            drop(unanswered);
             let origin = outcome.as_ref().ok().and_then(|acked| {
                 links.take_origin(number).unwrap_or_else(|| witness.on_acked(acked.into(), count, ack_policy))
             });

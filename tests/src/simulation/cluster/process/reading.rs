@@ -29,7 +29,7 @@ impl Client {
         let fetch = Fetch { stream, stream_id: key.stream, partition: key.partition, start, goal };
         if let Ok(fetched) = self.broker.reading().fetch(self.admit(fetch)).await {
             let records = plain(&fetched.records);
-            self.say(Said::Read(Read { way: ReadWay::Fetch, partition: key, from, records }));
+            self.say(Said::Read(Read { way: ReadWay::Fetch, partition: key, from, records, end: None }));
         }
     }
 
@@ -40,7 +40,13 @@ impl Client {
             loop {
                 let records = plain(&subscription.next().await.ok()?);
                 let next = records.last()?.0.next();
-                self.say(Said::Read(Read { way: ReadWay::Subscription, partition: target.key, from, records }));
+                self.say(Said::Read(Read {
+                    way: ReadWay::Subscription,
+                    partition: target.key,
+                    from,
+                    records,
+                    end: None,
+                }));
                 from = next;
             }
         };

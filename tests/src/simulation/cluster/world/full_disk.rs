@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::World;
+use crate::simulation::cluster::network::Weather;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::PartitionKey;
 
@@ -29,10 +30,14 @@ impl World {
         self.servers[&number].power.volume.limit_free_bytes(Some(0));
         self.servers[&number].is_short.set(true);
         let (began, end) = (self.now, self.now + FULL_FOR);
+        // A batch that is overtaken is sent again only after as much time as this rule allows.
+        self.network.weather = Weather::IN_ORDER;
+        // By chance, one of many partitions would sometimes get no message in that time.
+        let mut turns = keys.iter().copied().cycle();
         while self.now < end {
             self.short_beat()?;
             if self.dice.below(BEATS_PER_PUBLISH) == 0 {
-                let key = keys[self.dice.index(keys.len())];
+                let key = turns.next().expect("there are keys");
                 if let Some((leader, _)) =
                     self.some_replica(|replica| replica.sight.leads && replica.target().key == key)
                 {
@@ -48,6 +53,7 @@ impl World {
         }
         self.trace.tell(format!("{:?} the disk of server {number} has room again", self.now));
         self.mend_volume(number);
+        self.network.weather = Weather::FAIR;
         Ok(true)
     }
 

@@ -10,7 +10,7 @@ use crate::simulation::cluster::checkers::{Contents, Offsets, check_vouched, mem
 use crate::simulation::cluster::excuse::Excuse;
 use crate::simulation::cluster::process::Process;
 use crate::simulation::cluster::replica::{Replica, is_irreconcilable};
-use crate::simulation::cluster::words::{ACTIVITY, Leadership, PartitionKey, Said, is_internal};
+use crate::simulation::cluster::words::{ACTIVITY, CURSORS, Leadership, PartitionKey, Said, is_internal};
 use crate::simulation::read_back::{ReadBack, read};
 
 impl World {
@@ -103,9 +103,13 @@ impl World {
         }
         for seen in found.seen {
             self.rules.replicas.on_committed(partition, number, seen.offset, &seen.value)?;
-            if self.names.get(&partition.stream).is_some_and(|name| name.as_str() == ACTIVITY) {
-                self.count("activity events");
-                self.rules.activity.on_published(&seen.value)?;
+            match self.names.get(&partition.stream).map(|name| name.as_str()) {
+                Some(ACTIVITY) => {
+                    self.count("activity events");
+                    self.rules.activity.on_published(&seen.value)?;
+                }
+                Some(CURSORS) => self.on_cursor_stored(&seen)?,
+                _ => {}
             }
             self.note_age(partition, &seen);
             self.note_committed(partition, &seen);

@@ -32,8 +32,10 @@ impl World {
         tracing::debug!("{:?} the answer to message {} is {receipt:?} from {origin:?}", self.now, parcel.number());
         self.pass_on_receipt(*partition, parcel, receipt);
         self.rules.sent.on_answer(parcel, receipt);
-        if *receipt == Err(PublishError::TooManyProducers) {
-            self.count("producers refused for lack of memory");
+        match receipt {
+            Err(PublishError::TooManyProducers) => self.count("producers refused for lack of memory"),
+            Err(PublishError::StampsLost) => self.count("messages refused for lost stamps"),
+            _ => {}
         }
         let judged = match (receipt, origin) {
             _ if self.is_given_up(origin.map_or(*partition, |origin| origin.partition)) => Ok(()),

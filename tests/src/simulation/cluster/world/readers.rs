@@ -57,7 +57,8 @@ impl World {
     }
 
     /// Checks that a client gets committed records, in their order and without a gap.
-    pub(super) fn on_read(&mut self, Read { way, partition, from, records }: &Read) -> Result<(), String> {
+    pub(super) fn on_read(&mut self, read: &Read) -> Result<(), String> {
+        let Read { way, partition, from, records, .. } = read;
         if self.is_given_up(*partition) {
             return Ok(());
         }
@@ -67,8 +68,7 @@ impl World {
             if *offset >= end {
                 return broken(", which is not committed");
             }
-            let is_gap = *offset > next && *offset > self.removed_to(*partition);
-            if *offset < next || is_gap && !self.compacted.contains(&partition.stream) {
+            if *offset < next || *offset > next && !self.may_skip_to(read, *offset) {
                 return broken("");
             }
             self.rules.replicas.check_read(*partition, *offset, value)?;
@@ -76,7 +76,16 @@ impl World {
             self.count(way.name());
             next = offset.next();
         }
-        Ok(())
+        match read.end.filter(|passed| *passed > next && (*passed > end || !self.may_skip_to(read, *passed))) {
+            Some(passed) => Err(format!("a reader of {partition} ({way:?}) is at {next}, and is sent on to {passed}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Kafka's clients never pass removed messages. They get an error, and decide by themselves.
+    fn may_skip_to(&self, Read { way, partition, .. }: &Read, offset: Offset) -> bool {
+        self.excuses(Excuse::CompactedGap, self.compacted.contains(&partition.stream))
+            || self.excuses(Excuse::RemovedGap, *way != ReadWay::Kafka && offset <= self.removed_to(*partition))
     }
 
     /// Kafka's clients start anew when they get this answer. They ask only for offsets that were committed.

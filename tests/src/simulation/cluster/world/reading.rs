@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use liftbridge_broker::{CursorError, CursorName, FetchCursor, SetCursor};
-use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, StreamName, cursor_of_group};
+use liftbridge_groups::cursors::stored_cursor;
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, StreamName, cursor_of_group, group_of_cursor};
 use tokio::sync::mpsc::{self, error::TryRecvError};
 
 use super::{Step, World};
@@ -14,6 +15,7 @@ use crate::simulation::cluster::excuse::Excuse;
 use crate::simulation::cluster::process::Given;
 use crate::simulation::cluster::server::Server;
 use crate::simulation::cluster::words::{CURSORS, PartitionKey, PositionTold, Read, ReadWay, Said, Target, server};
+use crate::simulation::read_back::Seen;
 
 /// How long to wait for an answer, and the most messages that a consumer gets at once.
 const PATIENCE: Duration = Duration::from_secs(6);
@@ -194,6 +196,7 @@ impl World {
         };
         self.requests += 1;
         let request = self.requests;
+        self.note_sent(&question);
         self.questions.insert(request, question);
         self.serve(number, |client| async move {
             let cursors = client.broker.cursors();
@@ -204,6 +207,29 @@ impl World {
             client.say(Said::Told { request, told: told.unwrap_or_else(PositionTold::Refused) });
         })?;
         Ok(Some(Asked { request, give_up_at: self.now + PATIENCE, next }))
+    }
+
+    fn note_sent(&mut self, question: &Question) {
+        let (stream, next, commit) = match question.what.clone() {
+            What::Find => return,
+            What::Commit { stream, next, commit } => (stream, next, Some(commit)),
+            What::Move { stream, next } => (stream, next, None),
+        };
+        let partition = PartitionKey { stream, partition: question.partition };
+        self.rules.memberships.on_sent(GroupPlace { group: question.group.clone(), partition }, next, commit);
+    }
+
+    /// Checks a committed record of `__cursors`.
+    pub(super) fn on_cursor_stored(&mut self, seen: &Seen) -> Result<(), String> {
+        let Some((name, position, Some(stream))) = stored_cursor::decode(&seen.key, &seen.value) else { return Ok(()) };
+        let Some(group) = group_of_cursor(&name.cursor).and_then(|id| GroupId::new(id).ok()) else { return Ok(()) };
+        let partition = PartitionKey { stream, partition: PartitionId::from_wire(name.partition).unwrap_or_default() };
+        let (place, next) = (GroupPlace { group, partition }, next_after(position));
+        if self.rules.memberships.on_stored(&place, seen.offset, next)? && !self.is_excused(&place) {
+            self.count("stored commits of members");
+            self.rules.processed.check(&place, next)?;
+        }
+        Ok(())
     }
 
     fn begin_reading(&mut self, consumer: &Consumer, key: &Key, reading: &mut Reading) -> Result<(), String> {
@@ -228,7 +254,7 @@ impl World {
             match source.subscription.try_recv() {
                 Ok(Given::Records(records)) => {
                     source.delivered.extend(records.iter().map(|(offset, _)| *offset));
-                    self.on_read(&Read { way: ReadWay::Group, partition, from: next, records })?;
+                    self.on_read(&Read { way: ReadWay::Group, partition, from: next, records, end: None })?;
                 }
                 Ok(Given::Moved(to)) => {
                     return Err(format!("{place} is at {next} for {}, and is moved to {to}", consumer.id));

@@ -49,7 +49,16 @@ fn second(count: u64) -> Timestamp {
 fn log(numbers: &[u64]) -> Records {
     let record = |(number, at): (&u64, u64)| {
         let (offset, value) = (Offset::new(at), number.to_be_bytes().to_vec());
-        (offset, sent().record(&Seen { offset, time: second(at), value, batch: offset..offset.next() }))
+        (
+            offset,
+            sent().record(&Seen {
+                offset,
+                time: second(at),
+                key: bytes::Bytes::new(),
+                value,
+                batch: offset..offset.next(),
+            }),
+        )
     };
     numbers.iter().zip(0..).map(record).collect()
 }

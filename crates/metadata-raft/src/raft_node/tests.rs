@@ -1,4 +1,5 @@
 use std::io::IoSlice;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{FaultyVolume, Volume};
@@ -319,6 +320,21 @@ fn a_controller_that_takes_its_leave_hands_over_at_once() {
     let since = world.now;
     world.run_until("another one controls", |world| world.controller().is_some_and(|controller| controller != first));
     assert!(world.now - since <= Duration::from_millis(300), "{:?}", world.now - since);
+}
+
+/// A fenced broker comes back only when it has carried out every entry, and no command may follow for a long time.
+#[test]
+fn the_empty_first_entry_of_a_new_controller_is_delivered_like_any_other() {
+    let mut world = World::of(9, 3);
+    let first = world.controller().unwrap();
+    let (sender, delivered) = mpsc::channel();
+    let node = world.servers.get_mut(&first).unwrap().node.as_mut().unwrap();
+    node.ports.deliver = Box::new(move |applied| sender.send(applied.index.get()).unwrap());
+    let (before, term) = (node.applied().get(), node.applied_term);
+    node.resign();
+    world.run_until("it has applied an entry of a new term", |world| world.node(first).unwrap().applied_term > term);
+    let last = world.node(first).unwrap().applied().get();
+    assert_eq!(Vec::from_iter(delivered.try_iter()), Vec::from_iter(before + 1..=last));
 }
 
 /// Ten minutes in which all kinds of faults happen together.

@@ -1,9 +1,9 @@
 //! What a partition knows of its producers after its files were closed, or the file `producers` was harmed.
 
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
 
-use liftbridge_commitlog::{CommitLog, LogOptions, MemoryVolume, Volume};
+use liftbridge_commitlog::{CommitLog, FaultyVolume, LogOptions, MemoryVolume, Volume};
 use liftbridge_types::{AckPolicy, Offset, Stamp};
 
 use crate::errors::PublishError;
@@ -36,6 +36,54 @@ async fn a_damaged_file_of_producers_is_replaced_by_what_the_log_says() {
 }
 
 #[tokio::test]
+async fn the_file_of_producers_is_written_although_a_read_error_has_hidden_its_absence() {
+    let mut stored_count = 0;
+    // Each operation of the opening fails in turn. One of them looks for the file.
+    for after in 0.. {
+        let disk = FaultyVolume::new(1);
+        let node = Node::new(Arc::new(disk.clone()), |_| {});
+        let partition = node.open(0);
+        partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
+        partition.pause().await;
+        let failing = disk.operation_count() + after;
+        disk.fail_operation(after, ErrorKind::Other);
+        partition.resume().await;
+        if disk.operation_count() <= failing {
+            break;
+        }
+        // Other failures may take the partition offline.
+        let Ok((offset, _)) = publish(&partition, 0).await else { continue };
+        stored_count += 1;
+        partition.pause().await;
+        partition.resume().await;
+        assert_eq!(publish(&partition, 0).await, Ok((offset, true)), "operation {after}");
+    }
+    assert!(stored_count > 0, "a failed look for the file leaves the partition open");
+}
+
+#[tokio::test]
+async fn a_producer_whose_messages_are_removed_is_still_known_after_one_read_error() {
+    let disk = FaultyVolume::new(1);
+    let node = Node::new(Arc::new(disk.clone()), |_| {});
+    let partition = node.open(0);
+    assert_eq!(publish(&partition, 0).await, Ok((0, false)));
+    partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
+    let mut assignment = spec(0).assignment;
+    assignment.trimmed_to = Offset::new(1);
+    partition.set_assignment(assignment, None).await;
+    assert_eq!(partition.status().log_start, Offset::new(1));
+    // The first stamp after a pause has the file opened, measured and read.
+    for after in 0..3 {
+        partition.pause().await;
+        partition.resume().await;
+        let failing = disk.operation_count() + after;
+        disk.fail_operation(after, ErrorKind::Other);
+        assert_eq!(publish(&partition, 0).await, Ok((0, true)), "operation {after}");
+        assert!(disk.operation_count() > failing, "operation {after} was reached");
+    }
+}
+
+#[tokio::test]
 async fn a_log_without_stamps_and_ids_has_no_file_of_producers() {
     let volume = Arc::new(MemoryVolume::new());
     let node = Node::new(Arc::clone(&volume) as Arc<dyn Volume>, |_| {});
@@ -63,6 +111,6 @@ async fn a_repetition_is_refused_if_its_first_copy_was_removed_without_being_rea
     log.park(log.high_watermark()).unwrap();
     drop(log);
     partition.resume().await;
-    assert!(matches!(publish(&partition, 0).await, Err(PublishError::Offline { .. })));
+    assert!(matches!(publish(&partition, 0).await, Err(PublishError::StampsLost)));
     partition.publish_and_wait("plain", AckPolicy::All).await.unwrap();
 }

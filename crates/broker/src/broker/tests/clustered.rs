@@ -3,6 +3,7 @@
 mod activity;
 mod administration;
 mod bursts;
+mod failed_syncs;
 mod full_disk;
 mod groups;
 mod listeners;

@@ -1,5 +1,6 @@
 //! The state that this server keeps on internal streams. A new kind is a [`Machine`](liftbridge_keeper::Machine), a
-//! row in [`liftbridge_types::internal_streams`] and a field here. `archive/restore/positions` restores it.
+//! row in [`liftbridge_types::internal_streams`] and a field here. Its first use creates the stream with
+//! `make_own_stream`, and `archive/restore/positions` restores it.
 
 use std::sync::Arc;
 

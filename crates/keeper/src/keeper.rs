@@ -40,7 +40,8 @@ pub trait LedLog: Debug + Send + Sync + 'static {
     fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>>;
 }
 
-/// Why a request has no answer. After `Loading` and `NotLeader`, none of its records is stored.
+/// Why a request has no answer. After `Loading` and `NotLeader`, none of its records is stored, unless the request
+/// was [deferred](Shard::deferred).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeeperError {
     /// Another server leads the partition, or may lead it.

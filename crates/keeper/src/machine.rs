@@ -54,8 +54,8 @@ pub trait Machine: Debug + Send + 'static {
     /// All its records are committed, except those that are still among its effects.
     fn on_committed(&mut self) {}
 
-    /// Some of its records were refused or the lease has lapsed, and the later records are dropped. It goes back to what
-    /// it has replayed, if it can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
+    /// Some of its records were refused or the lease has lapsed, and the later records are dropped. It goes back to
+    /// what it has replayed, if it can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
     fn rewind(&mut self) -> bool {
         false
     }

@@ -36,7 +36,7 @@ impl<M: Machine> Shard<M> {
         let Err(failure) = async { self.serve(self.load(make(self.now())).await?).await }.await;
         self.progress.send_replace(Progress::Over(failure.clone()));
         if let Some(loaded) = self.loaded.lock().take() {
-            let unknown = if failure == KeeperError::NotLeader { KeeperError::Late } else { failure.clone() };
+            let unknown = if matches!(failure, KeeperError::Write(_)) { failure.clone() } else { KeeperError::Late };
             loaded.writing.inspect(|writing| drop(writing.send_replace(Some(Err(unknown)))));
             loaded.next_write.send_replace(Some(Err(failure.clone())));
         }

@@ -330,8 +330,7 @@ fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<C
     if reverse {
         passed = span.end..span.end;
     }
-    let marks = batches.first().map(|batch| BatchMarks::of(batch.header())).unwrap_or_default();
-    'full: for batch in batches.iter().take_while(|batch| BatchMarks::of(batch.header()) == marks) {
+    'full: for batch in batches {
         let mut records = Ordered::new(batch, reverse)?;
         while let Some(record) = records.next()? {
             if !span.contains(&record.offset) {
@@ -347,6 +346,7 @@ fn copy_some(span: &Range<Offset>, reverse: bool, batches: &[Batch]) -> Result<C
         }
         pass_to(&mut passed, reverse, batch.header().base_offset, batch.header().end_offset());
     }
+    let marks = batches.iter().map(|batch| BatchMarks::of(batch.header())).fold(BatchMarks::default(), BatchMarks::and);
     Ok(Current { offsets: passed, records: Ordered::Listed(copies.into_iter()), marks })
 }
 

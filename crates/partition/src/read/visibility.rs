@@ -23,6 +23,11 @@ impl BatchMarks {
         Self { may_expire: header.may_expire }
     }
 
+    /// The marks for records of two batches that are kept together.
+    pub(super) fn and(self, other: Self) -> Self {
+        Self { may_expire: self.may_expire || other.may_expire }
+    }
+
     /// A batch without a mark hides nothing, so its records need no look.
     pub(super) fn are_none(self) -> bool {
         self == Self::default()
@@ -59,6 +64,7 @@ impl<'a> Visibility<'a> {
         Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
     }
 
+    /// Each reason needs a mark, or readers of whole batches do not ask.
     pub(super) fn hides(self, marks: BatchMarks, record: &Record) -> bool {
         marks.may_expire && self.has_expired(record)
     }

@@ -134,6 +134,7 @@ impl StreamPolicy {
 
     pub(super) fn check_message(&self, message: &Message) -> Result<(), PublishError> {
         self.content.check(message.into())?;
+        // The log checks these headers for a batch, and Kafka's records do not use them.
         let headers = message.headers.len();
         if headers > HEADER_COUNT_MAX {
             return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });

@@ -149,7 +149,7 @@ impl ApiService {
         self.inspector
             .process
             .set_log_levels(&levels, Duration::from_secs(seconds))
-            .map_err(Status::invalid_argument)?;
+            .map_err(|error| status::invalid(&error))?;
         tracing::info!(client = &*caller.identity().name, levels = levels.join(" "), seconds, "log levels changed");
         Ok(v1::SetLogLevelsResponse {})
     }

@@ -1,16 +1,13 @@
-//! Shared code of the system tests: real server processes, a client of the raw API, the weather data and the
-//! simulation. It starts servers, sends them data, damages them and reads them back. The assertions about single
-//! rules are in the tests.
+//! Shared code of the system tests: real server processes, a client of the raw API and the weather data. It starts
+//! servers, sends them data, damages them and reads them back. The assertions about single rules are in the tests.
 
 pub mod admin;
 pub mod api;
 pub mod cluster;
 pub mod cluster_test;
 pub mod damage;
-pub mod dice;
 pub mod disks;
 pub mod misbehaving;
 pub mod nats;
 pub mod server;
-pub mod simulation;
 pub mod weather;

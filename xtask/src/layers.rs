@@ -345,6 +345,8 @@ const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&["liftbridge-admin"]),
         never: &["tokio", "prost", "axum", "raft"],
     },
+    Layer { name: "liftbridge-dice", may_use: MayUse::Only(&[]), never: &[] },
+    Layer { name: "liftbridge-simulation", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-admin"]), never: &[] },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },

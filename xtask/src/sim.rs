@@ -1,4 +1,4 @@
-//! Builds and starts the simulations of the `tests` package.
+//! Builds and starts the simulations of `tests/simulation`.
 
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -44,6 +44,10 @@ pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, F
     build.args(names.iter().flat_map(|name| ["--bin", name]));
     // With `--examples`, cargo selects the same features as for `cargo test`, so the two share their libraries.
     build.arg(if release { "--release" } else { "--examples" });
+    if release && !names.contains(&"sim") {
+        // It would give tokio a clock that can be paused, and a measured server must have the one that users get.
+        build.args(["--exclude", "liftbridge-simulation"]);
+    }
     if release || std::env::var_os(PROGRAMS_BUILT).is_none() {
         run(&mut build)?;
     }

@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use liftbridge_dice::fresh_seed;
 use liftbridge_tests::cluster_test::{Failure, Fault, Plan, Report, Scenario, Storage, run};
-use liftbridge_tests::dice::fresh_seed;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_client::{Client, Consumer, ConsumerError, ConsumerOptions, PartitionId};
+use liftbridge_dice::Dice;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 use super::Failure;
 use super::ledger::Told;
 use super::workload::{Load, RETRY_EVERY, every};
-use crate::dice::Dice;
 
 const GROUP: &str = "cluster-test";
 const MEMBERS: u64 = 3;

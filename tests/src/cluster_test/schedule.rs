@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use liftbridge_dice::Dice;
+
 use super::fault::Fault;
-use crate::dice::Dice;
 
 /// The shortest and the longest time before a fault, in milliseconds.
 const PAUSE_MS: (u64, u64) = (500, 3_000);

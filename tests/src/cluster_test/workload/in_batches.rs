@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use liftbridge_client::{AckPolicy, Compression, Record, StreamProducer, StreamProducerBuilder};
+use liftbridge_dice::Dice;
 use tokio::task::JoinSet;
 
 use super::{Load, RETRY_EVERY, SetUp, every, reason};
 use crate::cluster_test::message_id::MessageId;
-use crate::dice::Dice;
 
 /// The time from one burst to the next.
 const PAUSE: Duration = Duration::from_millis(100);

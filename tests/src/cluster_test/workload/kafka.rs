@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaHead, KafkaProducer, KafkaWriter};
+use liftbridge_dice::Dice;
 use liftbridge_types::Codec;
 use tokio::time::Instant;
 
@@ -13,7 +14,6 @@ use super::{KAFKA_PUBLISHER, Load, Once, RETRY_EVERY, every};
 use crate::cluster_test::kafka::{KafkaPartition, Setback};
 use crate::cluster_test::ledger::Place;
 use crate::cluster_test::message_id::MessageId;
-use crate::dice::Dice;
 
 /// The time from one batch to the next.
 const PAUSE: Duration = Duration::from_millis(50);

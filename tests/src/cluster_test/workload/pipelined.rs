@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use liftbridge_client::ProducerWindow;
+use liftbridge_dice::Dice;
 use tokio::task::JoinSet;
 
 use super::{Load, SetUp, every};
 use crate::cluster_test::message_id::MessageId;
-use crate::dice::Dice;
 
 /// The time from one burst to the next.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -1,7 +1,7 @@
 //! kill -9 under load, again and again, at moments that a seed chooses.
 
+use liftbridge_dice::Dice;
 use liftbridge_tests::api::{connect, create};
-use liftbridge_tests::dice::Dice;
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
 

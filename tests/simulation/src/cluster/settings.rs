@@ -1,0 +1,198 @@
+//! The configuration of the servers of one world. Sizes and times are so small that runs often meet every edge
+//! case.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_broker::{
+    ActivityConfig, BrokerConfig, ClusterConfig, CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfig, SyncRules,
+};
+use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
+use liftbridge_dice::Dice;
+use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
+use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamSettings};
+
+use super::checkers::PublishedActivity;
+
+/// How long an in-sync replica may lag.
+const LAG_MAX: Duration = Duration::from_secs(3);
+/// How long a consumer may be silent, and how long the report about its coordinator counts.
+pub(super) const GROUP_TIMEOUTS: GroupTimeouts =
+    GroupTimeouts { consumer: Duration::from_secs(1), coordinator: Duration::from_secs(5) };
+/// After how many commands a snapshot is taken. This is low, so that servers that lag behind get the whole state.
+const SNAPSHOT_THRESHOLD: u64 = 25;
+
+/// The configuration that all servers of a world share.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    pub(super) sync: SyncPolicy,
+    log_options: LogOptions,
+    pub(super) segment_bytes_max: u64,
+    messages_kept: Option<u64>,
+    pub(super) cleaner_interval: Duration,
+    park_after: Duration,
+    batch_messages_max: usize,
+    window_bytes: usize,
+    syncs: SyncRules,
+    voters_max: Option<usize>,
+    publishes_activity: bool,
+    scrub_interval: Option<Duration>,
+    pub(super) repeating: Repeating,
+}
+
+/// What a world does about repeated messages.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeating {
+    kind: RepeatingKind,
+    pub(super) limits: ProducerLimits,
+    pub(super) id_window: Duration,
+    /// Whether streams have optimistic concurrency control. Only without it do messages share a proposal.
+    pub(super) expects_offsets: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RepeatingKind {
+    /// No client repeats a message.
+    Off,
+    /// Partitions have room for all producers and ids, and no clock is so wrong that a producer expires.
+    Remembered,
+    /// There is room for a few only, and in some worlds producers expire soon.
+    Forgotten,
+}
+
+impl Repeating {
+    /// Only half of the seeds have clients that repeat messages, so the others keep the runs that once found bugs.
+    pub(super) fn of_seed(seed: u64) -> Self {
+        let (limits, id_window) = (ProducerLimits::default(), StreamSettings::default().duplicate_window);
+        if !matches!(seed % 4, 1 | 2) {
+            return Self { kind: RepeatingKind::Off, limits, id_window, expects_offsets: true };
+        }
+        let mut dice = Dice::new(seed.rotate_left(32));
+        let (kind, limits) = if dice.percent(25) {
+            let expire_after =
+                if dice.percent(40) { Duration::from_secs(2 + dice.below(8)) } else { limits.expire_after };
+            let (producers_bytes_max, ids_bytes_max) = (1500 + dice.index(4000), 800 + dice.index(3000));
+            (RepeatingKind::Forgotten, ProducerLimits { producers_bytes_max, ids_bytes_max, expire_after })
+        } else {
+            (RepeatingKind::Remembered, ProducerLimits { expire_after: Duration::from_hours(24 * 365 * 50), ..limits })
+        };
+        let id_window = Duration::from_secs([2, 10, 120, 120][dice.index(4)]);
+        Self { kind, limits, id_window, expects_offsets: dice.percent(30) }
+    }
+
+    /// Whether clients repeat messages.
+    pub(super) fn is_on(&self) -> bool {
+        self.kind != RepeatingKind::Off
+    }
+
+    /// Whether producers expire while their clients still repeat messages.
+    pub(super) fn expires_soon(&self) -> bool {
+        self.limits.expire_after < ProducerLimits::default().expire_after
+    }
+
+    /// Whether partitions may forget a producer or an id at any time.
+    pub(super) fn forgets(&self) -> bool {
+        self.kind == RepeatingKind::Forgotten
+    }
+}
+
+impl Settings {
+    /// A random configuration.
+    pub(super) fn roll(dice: &mut Dice, repeating: Repeating) -> Self {
+        let log_options = LogOptions {
+            index_interval_bytes: 100 + u32::try_from(dice.below(400)).expect("it is small"),
+            checkpoint_interval_bytes: 200 + dice.below(8000),
+            tail_bytes_max: dice.index(3000),
+            ..LogOptions::default()
+        };
+        Self {
+            sync: match dice.below(10) {
+                0 => SyncPolicy::Never,
+                1 => SyncPolicy::Interval(Duration::from_millis(10 + dice.below(1000))),
+                _ => SyncPolicy::Commit,
+            },
+            log_options,
+            segment_bytes_max: 500 + dice.below(4000),
+            messages_kept: dice.percent(30).then_some(60),
+            cleaner_interval: Duration::from_millis(100 + dice.below(4000)),
+            park_after: Duration::from_millis(500 + dice.below(10_000)),
+            batch_messages_max: 1 + dice.index(8),
+            window_bytes: 500 + dice.index(3000),
+            syncs: Self::roll_syncs(dice),
+            voters_max: dice.percent(30).then_some(3),
+            publishes_activity: dice.percent(40),
+            scrub_interval: dice.percent(30).then(|| Duration::from_secs(5 + dice.below(20))),
+            repeating,
+        }
+    }
+
+    /// Some worlds sync every log in its turn, some beside it, some through the journal, and most in all three ways.
+    fn roll_syncs(dice: &mut Dice) -> SyncRules {
+        let mut syncs = SyncRules {
+            beside_bytes_min: [0, 300, 300, 600, u64::MAX][dice.index(5)],
+            journal_waiting_min: [0, 0, 0, 1, usize::MAX][dice.index(5)],
+            ..SyncRules::default()
+        };
+        syncs.journal.settle_bytes = 500 + dice.below(8000);
+        syncs
+    }
+
+    /// Whether a server may lose acknowledged records when its power fails. Then other replicas must have them.
+    pub(super) fn is_lossy(&self) -> bool {
+        self.sync != SyncPolicy::Commit
+    }
+
+    /// The configuration of one server. `boot` is the number of its machine's boot.
+    pub(super) fn of_server(&self, id: BrokerId, volume: FaultyVolume, boot: u64) -> BrokerConfig {
+        let key = MasterKey::new("simulated", &[7; 32]).expect("32 bytes are a key");
+        BrokerConfig {
+            keys: KeyRing::new(vec![key]).expect("there is one"),
+            stream_defaults: StreamSettings {
+                retention_max_messages: self.messages_kept,
+                retention_max_age: None,
+                cleaner_interval: self.cleaner_interval,
+                segment_max_bytes: self.segment_bytes_max,
+                optimistic_concurrency_control: self.repeating.expects_offsets,
+                duplicate_window: self.repeating.id_window,
+                sync: self.sync,
+                ..StreamSettings::default()
+            },
+            log_options: self.log_options,
+            boot_id: Some(format!("boot {boot}")),
+            batch_messages_max: self.batch_messages_max,
+            park_after: self.park_after,
+            syncs: self.syncs,
+            producers: self.repeating.limits,
+            replica_window_bytes: self.window_bytes,
+            snapshot_threshold: SNAPSHOT_THRESHOLD,
+            group_timeouts: GROUP_TIMEOUTS,
+            cursors: CursorsConfig { partitions: 2, replicas: 3 },
+            activity: self.publishes_activity.then_some(ActivityConfig {
+                publish_timeout: Duration::from_secs(2),
+                ack_policy: AckPolicy::All,
+                encode: PublishedActivity::encode,
+            }),
+            // A rest between two reads would never end, because no time passes while a server works.
+            scrub: self.scrub_interval.map(|interval| ScrubConfig { bytes_per_second: u64::MAX, interval }),
+            cluster: ClusterConfig {
+                replica_lag_max: LAG_MAX,
+                voters_max: self.voters_max,
+                ..ClusterConfig::default()
+            },
+            ..BrokerConfig::new(Arc::new(volume), id)
+        }
+    }
+}
+
+/// The configuration of a server's listener for Kafka's clients. Its port is the number of the server.
+pub(super) fn kafka_config(server: u64) -> KafkaConfig {
+    let address = HostPort { host: "server".to_owned(), port: server.try_into().expect("there are few") };
+    KafkaConfig {
+        listeners: vec![ListenerAddresses { bind: address.clone(), advertised: address }],
+        connections_max: 1000,
+        request_bytes_max: 1024 * 1024,
+        topics: TopicDefaults { is_auto_created: false, partitions: 1, replicas: 3 },
+        // Offsets must outlast a clock that is years ahead.
+        groups: GroupRules { offsets_retention_ms: 100 * 365 * 24 * 3_600_000, ..GroupRules::default() },
+    }
+}

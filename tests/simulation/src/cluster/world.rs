@@ -1,0 +1,430 @@
+//! The world of a cluster: its servers, the network, clients and accidents. It lets time pass, and hands the
+//! servers' reports to the checkers.
+
+mod access;
+mod accidents;
+mod bookmarks;
+mod clients;
+mod clocks;
+mod consumers;
+mod counting;
+mod full_disk;
+mod handover;
+mod healing;
+mod judging;
+mod operator;
+mod producer_judging;
+mod producers;
+mod readers;
+mod reading;
+mod set_back;
+mod upgrade;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use liftbridge_dice::Dice;
+use liftbridge_metadata_raft::ClusterState;
+use liftbridge_types::{Offset, StreamId, StreamName};
+
+use super::accident::Accident;
+use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
+use super::checkers::{
+    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, Decisions, GroupEpochs, GroupPlace, Leaders,
+    Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
+};
+use super::consumer::Consumer;
+use super::network::Network;
+use super::process::{Beginning, Client, Process};
+use super::replica::Replica;
+use super::server::Server;
+use super::settings::{Repeating, Settings};
+use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
+use crate::trace::Trace;
+use clocks::Clocks;
+use producers::Producers;
+use reading::Question;
+use upgrade::Upgrade;
+
+/// The most servers in a world.
+pub(super) const SERVERS_MAX: u64 = 5;
+/// The number of the server that founds the cluster.
+const FOUNDER: u64 = 1;
+/// Why a step does nothing if it needs a leader. After this many such steps in a row, every second one is a remedy.
+const NO_LEADER: &str = "no partition has a leader";
+const LEADERLESS_STEPS_MAX: u64 = 3;
+/// How often a server handles an event at once.
+const AT_ONCE_PERCENT: u64 = 50;
+/// How long the first servers may take to form a cluster.
+const FOUNDING_MAX: Duration = Duration::from_secs(60);
+
+/// The result of a step: a sentence for the trace, or the broken rule.
+type Step = Result<String, String>;
+
+/// All rules.
+#[derive(Debug, Default)]
+struct Rules {
+    acked: AckedMessages,
+    activity: PublishedActivity,
+    ages: Ages,
+    agreed: AgreedOrder,
+    bookmarks: Bookmarks,
+    bursts: Bursts,
+    changes: Changes,
+    decisions: Decisions,
+    duplicates: Duplicates,
+    groups: GroupEpochs,
+    history: History,
+    leaders: Leaders,
+    memberships: Memberships,
+    offsets: Offsets,
+    own_commits: OwnCommits,
+    positions: Positions,
+    processed: Processed,
+    readers: ReadMessages,
+    replicas: Replicas,
+    sent: SentMessages,
+    tables: Tables,
+    watermarks: Watermarks,
+}
+
+/// The world of one seed.
+pub(super) struct World {
+    dice: Dice,
+    /// Whether an operator changes rules. Only some seeds have one, so the others keep the runs that once found bugs.
+    changes_access: bool,
+    upgrade: Option<Upgrade>,
+    now: Duration,
+    clocks: Clocks,
+    servers: BTreeMap<u64, Server>,
+    network: Network,
+    rules: Rules,
+    trace: Trace,
+    /// The time of the last acknowledgement under `ALL`, by partition.
+    acked_at: BTreeMap<PartitionKey, Duration>,
+    published: u64,
+    /// The time at which each message was published. Message `n` is at `n - 1`.
+    published_at: Vec<Duration>,
+    requests: u64,
+    /// What has happened how often, and why steps did nothing.
+    counts: RefCell<BTreeMap<&'static str, u64>>,
+    idleness: Cell<Option<&'static str>>,
+    idle_steps: BTreeMap<&'static str, u64>,
+    steps: u64,
+    leaderless_steps: u64,
+    lives: u64,
+    /// The server whose disk flips bits. There is only one, because two damaged copies may be all copies.
+    rotten: Option<u64>,
+    /// The server whose files were replaced by older ones.
+    set_back: Option<u64>,
+    /// The server that may lose data that it has not synced, if the sync policy allows that.
+    forgetful: Option<u64>,
+    /// The server that has lost the files of a partition. For each partition there is only one.
+    lost_files: BTreeMap<PartitionKey, u64>,
+    /// Whether a stream was ever to have only one replica, or to need only one in sync. From then on, a server may
+    /// have the only copy of a record.
+    is_daring: bool,
+    /// Partitions whose only complete copy an operator has given up.
+    given_up: BTreeSet<PartitionKey>,
+    /// Open requests to remove a server, by server.
+    removals: BTreeMap<u64, u64>,
+    removal_forced: BTreeSet<u64>,
+    consumers: Vec<Consumer>,
+    producers: Producers,
+    /// The offset before which a client has asked to remove the messages, by partition.
+    trimmed: BTreeMap<PartitionKey, Offset>,
+    /// The furthest that a server has moved the beginning of its log, by partition.
+    log_starts: BTreeMap<PartitionKey, Offset>,
+    /// All streams that ever existed. Some are deleted, have the name of an earlier one, or belong to the servers.
+    names: BTreeMap<StreamId, StreamName>,
+    deleted: BTreeSet<StreamId>,
+    namesakes: BTreeSet<StreamId>,
+    internal: BTreeSet<StreamId>,
+    /// The server that Kafka's clients take for the coordinator of their group.
+    kafka_coordinator: Option<u64>,
+    /// The streams of messages that are compacted.
+    compacted: BTreeSet<StreamId>,
+    /// The streams whose messages are removed after some time.
+    aging: BTreeSet<StreamId>,
+    /// Open requests about positions, and answers that the client has not taken yet.
+    questions: BTreeMap<u64, Question>,
+    told: BTreeMap<u64, PositionTold>,
+    /// Groups that are being moved, or whose move has an unknown outcome.
+    moving: BTreeSet<GroupPlace>,
+    healing: bool,
+    /// The time at which the accidents ended.
+    mended_at: Duration,
+}
+
+impl World {
+    /// A world in which no server has started yet.
+    pub(super) fn new(seed: u64) -> Self {
+        let mut dice = Dice::new(seed);
+        let count = 3 + dice.below(SERVERS_MAX - 2);
+        let settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
+        let servers = (1..=count).map(|number| (number, Server::new(number, dice.number(), settings))).collect();
+        Self {
+            dice,
+            changes_access: seed % 5 == 1,
+            upgrade: Upgrade::of_seed(seed),
+            now: Duration::ZERO,
+            clocks: Clocks::new(seed),
+            servers,
+            network: Network::new(),
+            rules: Rules::default(),
+            trace: Trace::default(),
+            acked_at: BTreeMap::new(),
+            published: 0,
+            published_at: Vec::new(),
+            requests: 0,
+            counts: RefCell::default(),
+            idleness: Cell::default(),
+            idle_steps: BTreeMap::new(),
+            steps: 0,
+            leaderless_steps: 0,
+            lives: 0,
+            rotten: None,
+            set_back: None,
+            forgetful: None,
+            lost_files: BTreeMap::new(),
+            is_daring: false,
+            given_up: BTreeSet::new(),
+            removals: BTreeMap::new(),
+            removal_forced: BTreeSet::new(),
+            consumers: consumers::all(),
+            producers: Producers::default(),
+            trimmed: BTreeMap::new(),
+            log_starts: BTreeMap::new(),
+            names: BTreeMap::new(),
+            deleted: BTreeSet::new(),
+            namesakes: BTreeSet::new(),
+            internal: BTreeSet::new(),
+            kafka_coordinator: None,
+            compacted: BTreeSet::new(),
+            aging: BTreeSet::new(),
+            questions: BTreeMap::new(),
+            told: BTreeMap::new(),
+            moving: BTreeSet::new(),
+            healing: false,
+            mended_at: Duration::ZERO,
+        }
+    }
+
+    /// Lets the first servers form a cluster with some streams.
+    pub(super) fn found(&mut self) -> Result<(), String> {
+        self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
+        while !self.servers.values().all(Server::serves) {
+            if self.now > FOUNDING_MAX {
+                let amiss = self.what_is_amiss();
+                return Err(format!("servers that nothing happens to do not become a cluster: {amiss:?}"));
+            }
+            self.beat(Duration::from_millis(10))?;
+        }
+        self.shrink_table_segments()?;
+        self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
+        (0..2).try_for_each(|_| self.create().map(drop))
+    }
+
+    /// Carries out one step.
+    pub(super) fn step(&mut self, step: u64) -> Result<(), String> {
+        let pause = Duration::from_micros(500 + self.dice.below(30_000));
+        self.beat(pause)?;
+        self.disturb_clocks();
+        self.compare_clocks();
+        let needs_help = self.leaderless_steps >= LEADERLESS_STEPS_MAX && self.dice.percent(50);
+        let accident = if needs_help { self.roll_remedy() } else { Accident::roll(&mut self.dice) };
+        self.idleness.take();
+        let told = self.happen(accident)?;
+        // Consumers and the operator go on during a wait, and may find nothing to do.
+        let idleness = self.idleness.take().filter(|_| accident != Accident::Wait);
+        if accident == Accident::Publish {
+            self.leaderless_steps = if idleness == Some(NO_LEADER) { self.leaderless_steps + 1 } else { 0 };
+        }
+        idleness.inspect(|reason| *self.idle_steps.entry(reason).or_default() += 1);
+        self.steps = step;
+        self.trace.tell(format!("{step} {:?} {accident:?}: {told}", self.now));
+        self.check_levels()
+    }
+
+    pub(super) fn trace(&self) -> &Trace {
+        &self.trace
+    }
+
+    /// Lets a few milliseconds pass.
+    fn short_beat(&mut self) -> Result<(), String> {
+        let pause = Duration::from_micros(2000 + self.dice.below(12_000));
+        self.beat(pause)
+    }
+
+    /// Lets some time pass on all servers.
+    fn beat(&mut self, pause: Duration) -> Result<(), String> {
+        self.now += pause;
+        self.compare_clocks();
+        let listening: BTreeSet<u64> = self.numbers(Server::is_moving).into_iter().collect();
+        for flight in self.network.arrivals(self.now, |to| listening.contains(&to)) {
+            self.with(flight.to, |process| process.receive(flight.from, flight.packet))?;
+        }
+        self.notice_links()?;
+        for number in self.numbers(Server::is_moving) {
+            self.with(number, Process::work)?;
+        }
+        self.check_suspects()?;
+        self.finish_power_cuts();
+        self.let_consumers_work()?;
+        if self.steps > 0 && self.dice.percent(1) {
+            self.shrink_table_segments()?;
+        }
+        self.pursue_removals()
+    }
+
+    /// Calls a process and handles its reports. It works at once, or later on several things together.
+    fn with(&mut self, number: u64, act: impl FnOnce(&mut Process)) -> Result<(), String> {
+        let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
+        let time = server.time(self.now);
+        let Some(process) = &mut server.process else { return Ok(()) };
+        let _log = tracing::info_span!("server", number).entered();
+        process.set_time(time);
+        act(process);
+        if self.dice.percent(AT_ONCE_PERCENT) {
+            process.work();
+        }
+        if server.directory.is_none() && process.serves() {
+            let directory = |state: ClusterState| Some(state.nodes().of_broker(&broker(number))?.1.directory.clone());
+            server.directory = process.state().and_then(directory);
+        }
+        let said = process.take_said();
+        self.hear(number, said)
+    }
+
+    /// Runs a client's request on a server. One that is down, frozen or starting never gets it.
+    fn serve<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        number: u64,
+        request: impl FnOnce(Client) -> F,
+    ) -> Result<(), String> {
+        if !self.servers.get(&number).is_some_and(Server::is_moving) {
+            return Ok(());
+        }
+        self.with(number, |process| process.serve(request))
+    }
+
+    fn serve_anywhere<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        request: impl FnOnce(Client) -> F,
+    ) -> Result<(), String> {
+        self.some_serving().map_or(Ok(()), |number| self.serve(number, request))
+    }
+
+    fn hear(&mut self, number: u64, mut said: Vec<Said>) -> Result<(), String> {
+        // A partition answers in its turn, and shows its state after that. The answer is judged by that state.
+        said.sort_by_key(|said| match said {
+            Said::Ended { .. } => 2,
+            Said::Answered { .. } => 1,
+            _ => 0,
+        });
+        for said in said {
+            match said {
+                Said::Packet { to, packet } => self.send(number, to, packet),
+                Said::Ended { reason, is_removed } => self.on_ended(number, &reason, is_removed),
+                other => self.judge(number, other)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, from: u64, to: u64, packet: Packet) {
+        tracing::trace!("{:?} to {to}: {packet:?}", self.now);
+        self.trace.note_hash(&(self.now, from, to, std::mem::discriminant(&packet)));
+        if self.servers.contains_key(&to) {
+            self.network.send(self.now, from, to, packet, &mut self.dice);
+        }
+    }
+
+    /// Tells servers, with some delay, whether they can reach the others.
+    fn notice_links(&mut self) -> Result<(), String> {
+        let numbers: Vec<u64> = self.servers.keys().copied().collect();
+        for from in self.numbers(Server::is_moving) {
+            for to in numbers.iter().copied().filter(|to| *to != from) {
+                let links = |number| self.servers[number].process.as_ref().map(Process::links);
+                let Some(own) = links(&from) else { continue };
+                let listens = self.servers[&to].is_moving() && links(&to).is_some_and(|links| links.is_open());
+                let is_up = own.is_up(to);
+                let is_stale = is_up && self.network.is_broken(from, to);
+                let open = listens && own.dials(to) && self.network.joins(from, to) && !is_stale;
+                if is_up != open && self.dice.percent(if self.healing { 50 } else { 7 }) {
+                    self.network.reconnect(from, to);
+                    self.with(from, |process| process.set_link(to, open))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a process. Planned faults may make it end at once.
+    fn start(&mut self, number: u64) -> Result<(), String> {
+        self.lives += 1;
+        let mut join = self.numbers(|server| server.number != number);
+        let first = self.dice.index(join.len());
+        join.rotate_left(first);
+        join.retain(|_| self.lives > FOUNDER);
+        let (life, holds_level) = (self.lives, self.holds_level(number));
+        let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
+        server.paused = false;
+        let (power, settings, time) = (server.power.clone(), server.settings, server.time(self.now));
+        server.process = Some(Process::start(Beginning { number, power, settings, join, holds_level, life, time }));
+        self.with(number, Process::work)
+    }
+
+    /// A process has ended by itself. If its disk was the reason, an operator repairs that.
+    fn on_ended(&mut self, number: u64, reason: &str, is_removed: bool) {
+        self.trace.tell(format!("{:?} server {number} ends: {reason}", self.now));
+        self.end(number);
+        self.mend_volume(number);
+        if let Some(server) = self.servers.get_mut(&number) {
+            server.expelled |= is_removed;
+        }
+    }
+
+    /// Removes a process that has ended for any reason.
+    fn end(&mut self, number: u64) {
+        if let Some(server) = self.servers.get_mut(&number) {
+            drop(server.process.take());
+            server.paused = false;
+        }
+        self.producers.on_ended(number);
+        self.network.drop_to(number, self.servers.keys().copied());
+        self.rules.watermarks.forget(number);
+        self.rules.agreed.forget(number);
+    }
+
+    fn replica(&self, number: u64, key: PartitionKey) -> Option<&Replica> {
+        self.servers.get(&number)?.process.as_ref()?.replicas().get(&key)
+    }
+
+    fn is_lossy(&self) -> bool {
+        self.servers.values().any(|server| server.settings.is_lossy())
+    }
+
+    fn numbers(&self, which: impl Fn(&Server) -> bool) -> Vec<u64> {
+        self.servers.values().filter(|server| which(server)).map(|server| server.number).collect()
+    }
+
+    fn another_server(&mut self, number: u64) -> u64 {
+        let others = self.numbers(|server| server.number != number);
+        others[self.dice.index(others.len())]
+    }
+
+    fn one_of(&mut self, which: impl Fn(&Server) -> bool) -> Option<u64> {
+        let numbers = self.numbers(which);
+        if numbers.is_empty() { None } else { Some(numbers[self.dice.index(numbers.len())]) }
+    }
+
+    /// The metadata of the server that has applied the most.
+    fn furthest_state(&self) -> Option<ClusterState> {
+        let processes = self.servers.values().filter_map(|server| server.process.as_ref());
+        let furthest = processes.filter(|process| process.has_metadata()).max_by_key(|process| process.applied())?;
+        furthest.state()
+    }
+}

@@ -1,0 +1,222 @@
+//! Clocks that are wrong for a while, and streams whose messages are removed after some time. The rule for them is
+//! in `checkers`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use liftbridge_dice::Dice;
+use liftbridge_types::Offset;
+
+use super::World;
+use crate::cluster::checkers::{Ages, LeaderClock, Stamp};
+use crate::cluster::excuse::Excuse;
+use crate::cluster::parcel::number_of;
+use crate::cluster::server::BEGINNING;
+use crate::cluster::words::PartitionKey;
+use crate::read_back::Seen;
+
+/// How long messages are kept.
+const AGE_MAX: Duration = Duration::from_secs(4);
+/// The largest difference between right clocks in worlds with close clocks, and by which factor it is smaller
+/// there.
+const SKEW_MAX: Duration = Duration::from_millis(500);
+const CLOSENESS: i64 = 120;
+/// In how many of a thousand steps a clock becomes wrong or right again.
+const CHANGES_PER_THOUSAND: u64 = 15;
+/// How many hours or days a clock may be wrong, and how many years it may be ahead. No clock shows a time before
+/// 2025.
+const HOURS_MAX: u64 = 14;
+const DAYS_MAX: u64 = 180;
+const YEARS_MAX: u64 = 20;
+const HOUR: Duration = Duration::from_secs(3600);
+/// The time between two steps while messages grow old.
+const BEAT: Duration = Duration::from_millis(20);
+
+fn nanos(hours: u64) -> i64 {
+    i64::try_from(HOUR.as_nanos()).expect("an hour is short") * i64::try_from(hours).expect("they are few")
+}
+
+/// The clocks of a world.
+#[derive(Debug)]
+pub(super) struct Clocks {
+    /// Random numbers of their own, so that runs without wrong clocks do not depend on them.
+    dice: Dice,
+    /// Whether right clocks are so close that the ages of messages can be checked. Only then is a clock wrong now
+    /// and then.
+    are_close: bool,
+    /// The log starts that servers reached while their clock was ahead.
+    removed_early: BTreeMap<PartitionKey, BTreeSet<Offset>>,
+    /// The servers whose clock was ever behind by hours.
+    were_behind: BTreeSet<u64>,
+    /// The furthest that a clock was ever behind, and ahead, in nanoseconds.
+    extremes: (i64, i64),
+}
+
+impl Clocks {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut dice = Dice::new(!seed);
+        let are_close = dice.percent(50);
+        Self { dice, are_close, removed_early: BTreeMap::new(), were_behind: BTreeSet::new(), extremes: (0, 0) }
+    }
+
+    /// The most by which two clocks have differed so far, also at different times.
+    pub(super) fn widest_difference(&self) -> Duration {
+        Duration::from_nanos(self.extremes.1.abs_diff(self.extremes.0))
+    }
+
+    /// Whether a clock was ever wrong by hours or more.
+    pub(super) fn were_far_off(&self) -> bool {
+        self.widest_difference() > HOUR / 2
+    }
+
+    /// By which factor right clocks are closer than in other worlds.
+    pub(super) fn closeness(&self) -> i64 {
+        if self.are_close { CLOSENESS } else { 1 }
+    }
+
+    /// How long the messages of a new stream are kept; `None` = without a limit.
+    pub(super) fn age_of_messages(&mut self) -> Option<Duration> {
+        (self.are_close && self.dice.percent(60)).then_some(AGE_MAX)
+    }
+
+    /// A random error of a clock, in nanoseconds: ahead by hours, days or years, or behind by hours or days.
+    fn error(&mut self) -> i64 {
+        let hours = match self.dice.below(6) {
+            0..=2 => 1 + self.dice.below(HOURS_MAX),
+            3 | 4 => 24 * (1 + self.dice.below(DAYS_MAX)),
+            _ => return nanos(24 * 365 * (1 + self.dice.below(YEARS_MAX))),
+        };
+        if self.dice.percent(50) { nanos(hours) } else { -nanos(hours) }
+    }
+}
+
+impl World {
+    /// Sets one server's clock to a wrong time now and then, and later right again.
+    pub(super) fn disturb_clocks(&mut self) {
+        if !self.clocks.are_close || self.clocks.dice.below(1000) >= CHANGES_PER_THOUSAND {
+            return;
+        }
+        if self.servers.values().any(|server| server.clock_error != 0) {
+            return self.set_clocks_right();
+        }
+        let numbers = self.numbers(|_| true);
+        let number = numbers[self.clocks.dice.index(numbers.len())];
+        let error = self.clocks.error();
+        let Some(server) = self.servers.get_mut(&number) else { return };
+        server.clock_error = error;
+        self.clocks.were_behind.extend((error < 0).then_some(number));
+        let wall = server.wall(self.now);
+        self.trace.tell(format!("{:?} the clock of server {number} is set to {wall}", self.now));
+    }
+
+    /// Notes how wrong the clocks are.
+    pub(super) fn compare_clocks(&mut self) {
+        for off in self.servers.values().map(|server| server.clock_off + server.clock_error) {
+            self.clocks.extremes = (self.clocks.extremes.0.min(off), self.clocks.extremes.1.max(off));
+        }
+    }
+
+    /// Sets all clocks right.
+    pub(super) fn set_clocks_right(&mut self) {
+        for server in self.servers.values_mut().filter(|server| server.clock_error != 0) {
+            server.clock_error = 0;
+            self.trace.tell(format!("{:?} the clock of server {} is right again", self.now, server.number));
+        }
+    }
+
+    /// Notes the age of a committed message, as it is stored. Before the commit, another message may take its offset.
+    pub(super) fn note_age(&mut self, partition: PartitionKey, seen: &Seen) {
+        if let Some(published_at) = self.when_published(&seen.value).filter(|_| self.aging.contains(&partition.stream))
+        {
+            let by_right_clock = BEGINNING.plus(published_at);
+            let clock = if seen.time.plus(HOUR / 2) < by_right_clock {
+                LeaderClock::Behind
+            } else if seen.time > by_right_clock.plus(HOUR / 2) {
+                LeaderClock::Ahead
+            } else {
+                LeaderClock::Right
+            };
+            self.rules.ages.on_committed(partition, seen.offset, Stamp { published_at, clock });
+        }
+    }
+
+    /// Checks the messages that a server has removed from the beginning of a log.
+    pub(super) fn on_let_go(
+        &mut self,
+        number: u64,
+        partition: PartitionKey,
+        offsets: Range<Offset>,
+        may_be_reset: bool,
+    ) -> Result<(), String> {
+        let removed_early = self.clocks.removed_early.entry(partition).or_default();
+        if self.servers[&number].clock_error > 0 {
+            removed_early.insert(offsets.end);
+        }
+        // If a server whose clock was ahead leads later, its followers may start anew where its log begins.
+        if may_be_reset || removed_early.contains(&offsets.end) {
+            return Ok(());
+        }
+        self.trace.tell(format!("{:?} server {number} removes {offsets:?} of {partition}", self.now));
+        // These cases are not checked. A server whose clock is ahead removes messages too early. A damaged log is
+        // cut as soon as the leader has removed the same messages. In a compacted file, the remaining messages may
+        // all be older than the removed ones.
+        let is_excused = !self.aging.contains(&partition.stream)
+            || self.excuses(Excuse::WrongClock, self.servers[&number].clock_error != 0)
+            || self.excuses(Excuse::CompactedAges, self.compacted.contains(&partition.stream))
+            || self.is_rotten(number)
+            || self.is_given_up(partition);
+        let Some(state) = self.furthest_state().filter(|_| !is_excused) else { return Ok(()) };
+        let stream = state.streams().iter().find(|stream| stream.id == partition.stream);
+        let Some(agreed) = stream.and_then(|stream| stream.partition(partition.partition)) else { return Ok(()) };
+        let mut by_age = offsets.start.max(agreed.trimmed_to)..offsets.end;
+        // A server dates a message from the future by its own clock. Only an earlier message with a right time can
+        // show that this clock was behind.
+        let dated = self.rules.ages.first_dated(partition, &by_age);
+        if self.excuses(Excuse::WrongClock, dated > by_age.start && self.clocks.were_behind.contains(&number)) {
+            by_age.start = dated;
+        }
+        let newest = (self.now + SKEW_MAX).saturating_sub(AGE_MAX);
+        self.rules.ages.on_removed(partition, by_age, newest).map_err(|broken| format!("server {number}: {broken}"))
+    }
+
+    /// Waits until retention must have removed all messages from before the clocks were right, and checks that.
+    pub(super) fn let_messages_grow_old(&mut self) -> Result<(), String> {
+        if self.aging.is_empty() {
+            return Ok(());
+        }
+        // The first cleaning notices messages with wrong times, and their age counts from then. Their file may take
+        // as long again until it is closed.
+        let interval = self.servers[&1].settings.cleaner_interval;
+        let kept_max = 2 * AGE_MAX + 3 * interval + 2 * SKEW_MAX;
+        let end = self.mended_at + kept_max;
+        while self.now < end {
+            self.beat(BEAT)?;
+        }
+        let oldest = self.now - kept_max;
+        let Some(state) = self.furthest_state() else { return Ok(()) };
+        for stream in state.streams().iter().filter(|stream| self.aging.contains(&stream.id)) {
+            for (id, _) in stream.numbered_partitions() {
+                let key = PartitionKey { stream: stream.id, partition: id };
+                for number in self.numbers(|server| !self.is_rotten(server.number)) {
+                    if let Some(contents) = self.contents(number, key)?.filter(|_| !self.is_given_up(key)) {
+                        Ages::check_old(key, &contents, |value| self.when_last_sent(value), oldest)
+                            .map_err(|broken| format!("server {number}: {broken}"))?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The time at which the message with this value was last sent. That may be the time at which it was stored.
+    fn when_last_sent(&self, value: &[u8]) -> Option<Duration> {
+        self.producers.sent_at.get(&number_of(value)?).copied().or_else(|| self.when_published(value))
+    }
+
+    /// The time at which the message with this value was first published.
+    fn when_published(&self, value: &[u8]) -> Option<Duration> {
+        let number = number_of(value)?;
+        self.published_at.get(usize::try_from(number.checked_sub(1)?).ok()?).copied()
+    }
+}

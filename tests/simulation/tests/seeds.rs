@@ -1,0 +1,87 @@
+//! The simulation in the tests: seeds that are always tried, and that a seed is one run.
+
+use std::process::Command;
+
+use liftbridge_simulation::{ACKED, Summary, run};
+
+/// Seeds that are tried on every run of the tests; `cargo xtask sim` tries any number of others.
+const SEEDS: u64 = 300;
+const STEPS: u64 = 400;
+
+/// Seeds that once broke a rule, with the steps it took. The bugs that they found are fixed; the seeds stay for as long
+/// as the same rolls of the dice mean the same accidents. For good, tests of the log alone cover these bugs.
+const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
+
+/// The same for whole clusters, which take longer.
+const CLUSTER_SEEDS: u64 = 20;
+const CLUSTER_STEPS: u64 = 300;
+
+#[track_caller]
+fn check(seed: u64, steps: u64) -> Summary {
+    run(seed, steps).unwrap_or_else(|failure| panic!("{failure}"))
+}
+
+#[test]
+fn no_seed_breaks_a_rule() {
+    let acked: u64 = (0..SEEDS).map(|seed| check(seed, STEPS).count(ACKED)).sum();
+    assert!(acked > 1000, "the publishers get something done: {acked}");
+}
+
+#[test]
+fn seeds_that_once_broke_a_rule_break_none_now() {
+    for (seed, steps) in ONCE_BROKEN {
+        check(*seed, *steps);
+    }
+}
+
+#[test]
+fn a_seed_is_one_run_and_another_seed_another() {
+    let first = check(1, STEPS);
+    assert_eq!(first, check(1, STEPS));
+    assert_ne!(first.fingerprint, check(2, STEPS).fingerprint);
+}
+
+/// The sum of `count` seeds. They need the program `sim`, whose random bytes follow from the seed.
+fn check_clusters(first: u64, count: u64) -> Summary {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+    sim.args(format!("--world cluster --seed {first} --seeds {count} --steps {CLUSTER_STEPS}").split(' '));
+    let output = sim.output().expect("cargo has built it");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Summary::parse(&String::from_utf8_lossy(&output.stdout))
+}
+
+#[test]
+fn no_seed_of_a_cluster_breaks_a_rule() {
+    // On one thread, this test would outlast all others.
+    let half = CLUSTER_SEEDS / 2;
+    let later = std::thread::spawn(move || check_clusters(half, half));
+    let (mut sum, later) = (check_clusters(0, half), later.join().unwrap());
+    assert_ne!(sum.fingerprint, later.fingerprint, "other seeds are other runs");
+    sum.add(later);
+    let reached = [
+        (ACKED, 500),
+        ("messages forwarded", 500),
+        ("messages from Kafka's clients", 30),
+        ("duplicates", 200),
+        ("positions of groups", 500),
+        ("stored commits of members", 300),
+        ("answers about cursors", 50),
+        ("answers about Kafka's offsets", 50),
+        ("records fetched", 100),
+        ("records fetched by Kafka's clients", 100),
+        ("records delivered", 100),
+        ("activity events", 50),
+        ("handovers", 4),
+    ];
+    for (name, least) in reached {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+    assert!(sum.idle_percent() <= 25, "too many steps do nothing:\n{sum}");
+    assert!(sum.count("partitions given up") * 10 <= sum.count("partitions"), "too much is excused:\n{sum}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems have another source of random bytes")]
+fn a_seed_is_one_cluster() {
+    assert_eq!(check_clusters(1, 1), check_clusters(1, 1));
+}

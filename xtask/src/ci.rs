@@ -24,7 +24,7 @@ pub(crate) struct CiArguments {
 
 /// The simulations that every run includes, with the number of seeds and the steps for each. The seeds are new in
 /// every run, so over time the runs cover more and more of them.
-const SIMULATIONS: &[(sim::World, u64, u64)] = &[(sim::World::Node, 200, 400), (sim::World::Cluster, 4, 600)];
+const SIMULATIONS: &[(sim::World, u64, u64)] = &[(sim::World::Node, 200, 400), (sim::World::Cluster, 10, 600)];
 
 /// The duration of the cluster test in every run, in seconds. Its schedule of faults is new each time.
 const CLUSTER_SECONDS: u64 = 30;
@@ -76,9 +76,7 @@ const STAGES: &[&[Lane]] = &[
     &[&[
         // These run for a fixed time. Beside other tests they would get fewer messages and faults done.
         Step::new("cluster-faults", || done(short_cluster_test("all", Some("local")))),
-        // Not `all` yet. A replica that was cut off can go on at its leader's start before it knows that the archive
-        // has the offsets between, and then its subscribers skip them. A kill ends these subscriptions.
-        Step::new("cluster-tiered", || done(short_cluster_test("kill-leader", Some("tiered")))),
+        Step::new("cluster-tiered", || done(short_cluster_test("all", Some("tiered")))),
         // Cargo waits here if `build-tests` has not ended yet.
         Step::new("tests", all_tests::run),
         // It accepts no refusal, and a server that waits too long for a processor or the disk loses its lease.

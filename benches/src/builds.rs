@@ -1,7 +1,10 @@
-//! Measures how fast one client publishes at each door. The reference is another build of the server.
+//! Measures how fast one client publishes, reads and keeps positions at each door. The reference is another build of
+//! the server.
 //!
 //! Both servers run all the time, with the default settings. They take turns in many short rounds, and each begins
 //! every other round. Publishers wait for the leader only, so that the disk decides as little as possible.
+
+mod consuming;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,8 +18,9 @@ use liftbridge_tests::server::{Options, Server, command_of};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+use self::consuming::Consuming;
 use crate::figures::{median, per_second, to_f64};
-use crate::grpc::connection::{Connection, WRITTEN};
+use crate::grpc::connection::{Connection, READ, WRITTEN};
 use crate::grpc::publish::publish;
 use crate::nats::client::Publisher;
 use crate::noop_server::VALUE;
@@ -35,7 +39,7 @@ const BATCH_RECORDS: u32 = 60;
 /// The requests that a Kafka producer has in flight.
 const KAFKA_REQUESTS: u64 = 5;
 
-/// How a client publishes.
+/// What a client does. Most ways publish.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     Pipelined,
@@ -45,10 +49,11 @@ enum Way {
     HttpLines,
     Kafka,
     Nats,
+    Consuming(Consuming),
 }
 
 /// Each way with its name, and its messages in a round as a share of those in the measurements of gRPC.
-const WAYS: [(Way, &str, f64); 7] = [
+const WAYS: [(Way, &str, f64); 14] = [
     (Way::Pipelined, "gRPC, pipelined", 0.3),
     (Way::Unary, "gRPC, 32 unary calls", 0.025),
     (Way::Batches, "gRPC, batches", 1.5),
@@ -56,6 +61,13 @@ const WAYS: [(Way, &str, f64); 7] = [
     (Way::HttpLines, "HTTP, 1000 lines in a body", 0.6),
     (Way::Kafka, "Kafka, batches of 16 KiB", 0.6),
     (Way::Nats, "NATS, 128 B", 1.5),
+    (Way::Consuming(Consuming::Subscription), "gRPC, a subscription", 0.5),
+    (Way::Consuming(Consuming::Batches), "gRPC, reading batches", 3.0),
+    (Way::Consuming(Consuming::HttpPages), "HTTP, pages of 1000 messages", 0.1),
+    (Way::Consuming(Consuming::KafkaFetches), "Kafka, fetches of 1 MiB", 1.5),
+    (Way::Consuming(Consuming::SetCursors), "gRPC, 32 cursors set at once", 0.01),
+    (Way::Consuming(Consuming::FetchCursors), "gRPC, 32 cursors fetched at once", 0.015),
+    (Way::Consuming(Consuming::KafkaCommits), "Kafka, 32 groups that commit", 0.015),
 ];
 
 /// Measures the server beside this program against the server at `other`.
@@ -130,6 +142,7 @@ impl Build {
         let connection = Connection::open(server.grpc, 0).await?;
         connection.create_streams(1).await?;
         let client = Client::builder([server.grpc.to_string()]).connect().await?;
+        batches(&client, READ, consuming::STORED).await?;
         Ok(Self { server, connection, client, _directory: directory })
     }
 
@@ -137,8 +150,8 @@ impl Build {
     async fn round(&self, way: Way, messages: u64) -> Result<Round, Failure> {
         let (first, busy_before) = (self.committed().await?, processor_time_of(self.server.process_id())?);
         let start = Instant::now();
-        let sent = self.publish(way, messages).await?;
-        while self.committed().await? - first < sent {
+        let sent = self.run(way, messages).await?;
+        while !matches!(way, Way::Consuming(_)) && self.committed().await? - first < sent {
             if start.elapsed() > Duration::from_secs(60) {
                 return Err(format!("messages of {way:?} were not stored").into());
             }
@@ -154,16 +167,17 @@ impl Build {
         Ok(self.client.fetch_partition_metadata(WRITTEN, partition).await?.high_watermark.get())
     }
 
-    /// Publishes about this many messages, and returns their number.
-    async fn publish(&self, way: Way, messages: u64) -> Result<u64, Failure> {
+    /// Sends or gets about this many messages or positions, and returns their number.
+    async fn run(&self, way: Way, messages: u64) -> Result<u64, Failure> {
         let doors = Doors::of(&self.server, None);
         match way {
             Way::Pipelined => tokio::spawn(publish(self.connection.clone(), WRITTEN, messages)).await??,
             Way::Unary => return unary(&self.connection, messages.div_ceil(UNARY_CALLS)).await,
-            Way::Batches => batches(&self.client, messages).await?,
+            Way::Batches => batches(&self.client, WRITTEN, messages).await?,
             Way::HttpSingle => return by_http(&doors, 1, messages).await,
             Way::HttpLines => return by_http(&doors, BODY_LINES, messages.div_ceil(BODY_LINES)).await,
             Way::Kafka => return by_kafka(&doors, messages.div_ceil(BATCH_RECORDS.into())).await,
+            Way::Consuming(way) => return self.consume(way, &doors, messages).await,
             Way::Nats => {
                 let mut publisher = Publisher::connect(self.server.nats.ok_or("NATS is on")?, WRITTEN)?;
                 tokio::task::spawn_blocking(move || publisher.publish(messages)).await??;
@@ -187,8 +201,8 @@ async fn unary(connection: &Connection, calls_in_a_row: u64) -> Result<u64, Fail
     Ok(UNARY_CALLS * calls_in_a_row)
 }
 
-async fn batches(client: &Client, messages: u64) -> Result<(), Failure> {
-    let (producer, value) = (client.producer_for(WRITTEN).ack(AckPolicy::Leader).build().await?, VALUE);
+async fn batches(client: &Client, stream: &str, messages: u64) -> Result<(), Failure> {
+    let (producer, value) = (client.producer_for(stream).ack(AckPolicy::Leader).build().await?, VALUE);
     let mut acks = Vec::new();
     for _ in 0..messages {
         acks.push(producer.send(Record::new(&value)).await?);

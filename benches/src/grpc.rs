@@ -7,7 +7,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod publish;
-mod subscribe;
+pub(crate) mod subscribe;
 
 use std::time::Instant;
 

@@ -40,7 +40,7 @@ enum Group {
     Cluster,
     /// A user beside misbehaving clients, and the same user alone.
     Misbehaving,
-    /// Publishing at each door, beside the build that `--other-server` names.
+    /// Publishing, reading and positions at each door, beside the build that `--other-server` names.
     Builds,
 }
 

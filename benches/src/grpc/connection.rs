@@ -12,7 +12,7 @@ use crate::Failure;
 /// The stream for publishing.
 pub(crate) const WRITTEN: &str = "written";
 /// The stream for reading.
-pub(super) const READ: &str = "read";
+pub(crate) const READ: &str = "read";
 
 /// How much each partition keeps while it is published to, and how often its retention runs. A segment has a quarter
 /// of that size.

@@ -6,7 +6,7 @@ use super::connection::{Connection, READ};
 use crate::Failure;
 
 /// Reads `count` messages from the start of the partition.
-pub(super) async fn subscribe(mut connection: Connection, count: u64) -> Result<(), Failure> {
+pub(crate) async fn subscribe(mut connection: Connection, count: u64) -> Result<(), Failure> {
     let last = i64::try_from(count)? - 1;
     let request = api::SubscribeRequest {
         stream: READ.to_owned(),

@@ -5,15 +5,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use liftbridge_commitlog::kafka::{KafkaHead, KafkaWriter};
-use liftbridge_kafka_codec::messages::{fetch, produce, sasl_authenticate, sasl_handshake};
+use liftbridge_kafka_codec::messages::{fetch, offset_commit, produce, sasl_authenticate, sasl_handshake};
 use liftbridge_kafka_codec::{Call, Frame, Records, RequestHeader, decode_response};
 use tokio::io::AsyncReadExt as _;
 
 use super::Failure;
 use super::doors::{Door, Doors, Login, Socket, send};
 
-/// Later versions of `Fetch` name topics by their ids.
+/// Later versions of `Fetch` and of `OffsetCommit` name topics by their ids.
 const VERSION_MAX: i16 = 11;
+const COMMIT_VERSION_MAX: i16 = 9;
 
 /// A connection to Kafka's listener.
 pub struct KafkaLink {
@@ -63,7 +64,8 @@ impl KafkaLink {
         Ok(partition.base_offset)
     }
 
-    pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Response, Failure> {
+    /// Sends a request, and waits for its response.
+    pub async fn call<C: Call>(&mut self, request: &C) -> Result<C::Response, Failure> {
         self.send(&frame(request)).await?;
         self.receive::<C>().await
     }
@@ -77,7 +79,8 @@ impl KafkaLink {
 }
 
 fn header<C: Call>() -> RequestHeader {
-    let version = VERSION_MAX.min(*C::API.versions.end());
+    let highest = if C::API.key == offset_commit::Request::API.key { COMMIT_VERSION_MAX } else { VERSION_MAX };
+    let version = highest.min(*C::API.versions.end());
     RequestHeader { key: C::API.key, version, correlation_id: 1, client_id: String::new() }
 }
 

@@ -43,12 +43,17 @@ impl HttpLink {
         self.ask(Method::POST, path, body).await
     }
 
+    /// Reads a page.
+    pub async fn get(&mut self, path: &str) -> Result<Value, Failure> {
+        self.ask(Method::GET, path, Bytes::new()).await
+    }
+
     /// Publishes a value, and returns what a page has at its offset.
     pub(super) async fn exchange(&mut self, value: &str) -> Result<Bytes, Failure> {
         let stored = self.post(&format!("/v1/streams/{ORDERS}/publish/raw"), value.to_owned().into()).await?;
         let offset = &stored["partitions"][0]["first"];
         let path = format!("/v1/streams/{ORDERS}/messages?partition=0&from={offset}&limit=1");
-        let page = self.ask(Method::GET, &path, Bytes::new()).await?;
+        let page = self.get(&path).await?;
         Ok(page["messages"][0]["value"].as_str().ok_or_else(|| format!("no message in {page}"))?.to_owned().into())
     }
 

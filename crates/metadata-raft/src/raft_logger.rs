@@ -18,10 +18,10 @@ impl Drain for ToTracing {
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), Never> {
         let enabled = match record.level() {
-            Level::Critical | Level::Error => tracing::enabled!(tracing::Level::ERROR),
-            Level::Warning => tracing::enabled!(tracing::Level::WARN),
-            Level::Info | Level::Debug => tracing::enabled!(tracing::Level::DEBUG),
-            Level::Trace => tracing::enabled!(tracing::Level::TRACE),
+            Level::Critical | Level::Error => tracing::enabled!(target: "raft", tracing::Level::ERROR),
+            Level::Warning => tracing::enabled!(target: "raft", tracing::Level::WARN),
+            Level::Info | Level::Debug => tracing::enabled!(target: "raft", tracing::Level::DEBUG),
+            Level::Trace => tracing::enabled!(target: "raft", tracing::Level::TRACE),
         };
         if !enabled {
             return Ok(());

@@ -131,8 +131,8 @@ impl KafkaCalls<'_> {
     ) -> Result<(), KafkaGroupsError> {
         let (member, end) = (&self.node.member, Instant::now() + patience);
         while Instant::now() < end && member.lifecycle.is_running() {
-            let partition = self.groups_stream().zip(PartitionId::from_wire(changes.groups_partition));
-            let outcome = match partition.and_then(|(stream, id)| stream.partition(id)?.leader.clone()) {
+            let partition = PartitionId::from_wire(changes.groups_partition);
+            let outcome = match partition.and_then(|id| self.broker.own_streams().keeper_of(GROUPS_OF_KAFKA, id)) {
                 Some(leader) => member.ask(&leader, changes.clone()).await.ok(),
                 None => None,
             };

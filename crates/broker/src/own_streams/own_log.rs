@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use liftbridge_keeper::{Keeper, KeeperError, LedLog, Machine, Shard};
 use liftbridge_partition::{Partition, Publish, PublishError, PublishOutcome, PublishReply};
-use liftbridge_types::{AckPolicy, LeaderEpoch, Message, PartitionId, Timestamp};
+use liftbridge_types::{AckPolicy, BrokerId, LeaderEpoch, Message, PartitionId, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::broker::{Broker, OwnStreamCalls};
@@ -14,6 +14,15 @@ use crate::publish::Burst;
 use crate::streams::{CURSORS, InternalStream, LocalPartition, LocalStream};
 
 impl OwnStreamCalls<'_> {
+    /// The server that has the machine of a partition of `table`, as far as this server knows.
+    pub(crate) fn keeper_of(self, table: InternalStream, id: PartitionId) -> Option<BrokerId> {
+        self.stream_of(table)?.partition(id)?.leader()
+    }
+
+    fn stream_of(self, table: InternalStream) -> Option<Arc<LocalStream>> {
+        self.node.replicas.streams.get(table.name).filter(|_| self.node.member.owns(table.name))
+    }
+
     /// The machine of a partition of `table`, if this server leads it. Resumes the partition if it is paused.
     pub(crate) async fn kept<M: Machine>(
         self,
@@ -21,10 +30,7 @@ impl OwnStreamCalls<'_> {
         table: InternalStream,
         id: PartitionId,
     ) -> Result<Arc<Shard<M>>, KeeperError> {
-        let member = &self.node.member;
-        let stream =
-            self.node.replicas.streams.get(table.name).filter(|_| member.has_opened() && member.owns(table.name));
-        let stream = stream.ok_or(KeeperError::NotLeader)?;
+        let stream = self.stream_of(table).filter(|_| self.node.member.has_opened()).ok_or(KeeperError::NotLeader)?;
         let log = stream.partition(id).and_then(|it| OwnLog::of(self.node, it)).filter(OwnLog::is_led);
         let log = log.ok_or(KeeperError::NotLeader)?;
         if log.replica.is_pausing() {

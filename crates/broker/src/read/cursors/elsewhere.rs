@@ -99,8 +99,8 @@ impl CursorCalls<'_> {
     /// The leader of the partition that keeps a cursor, and the partition, as far as this server knows.
     pub(super) fn keeper_of(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
         let cursors = self.node.replicas.streams.get(CURSORS.name)?;
-        let partition = cursors.partitions.get(name.kept_in(cursors.partitions.len()))?;
-        Some((partition.leader()?, partition.route().partition))
+        let partition = cursors.partitions.get(name.kept_in(cursors.partitions.len()))?.route().partition;
+        Some((self.broker.own_streams().keeper_of(CURSORS, partition)?, partition))
     }
 
     /// The same, if that leader is another server. `None` = this server has to answer, even if only with an error.

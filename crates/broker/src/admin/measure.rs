@@ -99,7 +99,7 @@ impl LocalReplicas {
         let names_partitions = traffic.names_partitions();
         let mut rest: TrafficCounts = traffic.former();
         for stream in self.streams.all() {
-            for replica in stream.partitions.iter().filter_map(|partition| partition.former_replica()) {
+            for replica in stream.present_and_former_replicas() {
                 let counts = replica.traffic().read();
                 match names_partitions {
                     true => show_traffic(Some((&replica.route().stream, replica.route().partition)), &counts),

@@ -233,7 +233,7 @@ async fn open(node: &Arc<Node>, stream: Arc<Stream>) {
 async fn delete(node: &Arc<Node>, deleted: &DeletedStream) -> bool {
     if let Some(stream) = node.replicas.streams.get_with_id(&deleted.name, deleted.id) {
         node.replicas.forget(&stream);
-        let ends: Vec<Completion> = stream.replicas().map(|replica| replica.delete()).collect();
+        let ends: Vec<Completion> = stream.present_and_former_replicas().map(|replica| replica.delete()).collect();
         for end in ends {
             end.await;
         }
@@ -267,7 +267,7 @@ async fn change(
     let begun: Vec<Completion> = partitions
         .filter_map(|partition| {
             note(partition);
-            partition.replica().map(&begin)
+            partition.former_replica().map(&begin)
         })
         .collect();
     for completion in begun {

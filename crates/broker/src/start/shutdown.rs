@@ -97,8 +97,11 @@ async fn on_a_thread(node: &Arc<Node>, ends: impl FnOnce(&Node) + Send + 'static
 
 async fn finish_partitions(node: &Node) {
     let streams = node.replicas.streams.all();
-    let ends: Vec<Completion> =
-        streams.iter().flat_map(|stream| stream.replicas()).map(|replica| replica.shutdown()).collect();
+    let ends: Vec<Completion> = streams
+        .iter()
+        .flat_map(|stream| stream.present_and_former_replicas())
+        .map(|replica| replica.shutdown())
+        .collect();
     for end in ends {
         end.await;
     }

@@ -135,7 +135,7 @@ impl LocalPartition {
     }
 
     /// The replica on this broker, even if the partition has moved to other brokers. Then it is empty, and is used
-    /// again if the partition returns.
+    /// again if the partition returns. So it has to get every change of the metadata meanwhile.
     pub(crate) fn former_replica(&self) -> Option<&Arc<Partition>> {
         self.replica.get()
     }
@@ -329,6 +329,11 @@ impl LocalStream {
     /// The replicas on this broker.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.partitions.iter().filter_map(|partition| partition.replica())
+    }
+
+    /// The same with the [former](LocalPartition::former_replica) ones.
+    pub(crate) fn present_and_former_replicas(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.partitions.iter().filter_map(|partition| partition.former_replica())
     }
 }
 

@@ -7,6 +7,7 @@ mod failed_syncs;
 mod full_disk;
 mod groups;
 mod listeners;
+mod moving;
 mod pausing;
 mod reading;
 mod without_majority;

@@ -24,7 +24,7 @@ pub(super) async fn alter(
     // Do this first, so that a replica that is opened from now on gets the new settings.
     replicas.streams.insert(Arc::clone(&altered));
     let begun: Vec<Completion> =
-        altered.replicas().map(|replica| replica.set_settings(altered.settings.clone())).collect();
+        altered.present_and_former_replicas().map(|replica| replica.set_settings(altered.settings.clone())).collect();
     for completion in begun {
         completion.await;
     }

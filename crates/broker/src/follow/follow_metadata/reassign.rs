@@ -53,7 +53,6 @@ pub(super) async fn trim(node: &Arc<Node>, trimmed: ReassignedPartitions) {
 pub(super) fn show_archived(node: &Node, archived: &ReassignedPartitions) {
     let Some(stream) = node.replicas.streams.get_with_id(&archived.name, archived.stream) else { return };
     for (id, agreed) in &archived.partitions {
-        // A replica that returns to this server counts as released until its next turn.
         if let Some(replica) = stream.partition(*id).and_then(|partition| partition.former_replica()) {
             replica.published_state().show_archived(agreed.archived());
         }
@@ -101,7 +100,7 @@ pub(super) async fn renew(node: &Arc<Node>, agreed: &Stream) {
         partition.note_readonly(agreed.readonly);
         partition.note_paused(agreed.paused);
         begun.extend(place(node, &here, partition, agreed).await);
-        if let Some(replica) = partition.replica() {
+        if let Some(replica) = partition.former_replica() {
             begun.push(replica.set_readonly(agreed.readonly));
             begun.push(if agreed.paused { replica.pause() } else { replica.resume() });
         }
@@ -120,7 +119,7 @@ pub(super) fn renew_life(node: &Arc<Node>, id: &BrokerId) {
     for stream in agreed {
         let Some(here) = node.replicas.streams.get_with_id(&stream.name, stream.id) else { continue };
         for (partition, agreed) in here.partitions.iter().zip(&stream.partitions) {
-            if let Some(replica) = partition.replica().filter(|_| agreed.replicas.contains(id)) {
+            if let Some(replica) = partition.former_replica().filter(|_| agreed.replicas.contains(id)) {
                 // In the background: no task waits for this, and the assignment itself stays the same.
                 drop(replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation()));
             }

@@ -12,7 +12,7 @@ use clap::Args;
 
 use self::runner::{Lane, Priority, Runner, Step};
 use crate::conformance::{http, kafka, operations, pytest, readme, security};
-use crate::workspace::{Failure, cargo, output_of, root, run as run_command, shown};
+use crate::workspace::{Failure, cargo, output_of, run as run_command, shown};
 use crate::{all_tests, cluster_test, conformance, layers, lint, packages, released, sim, tidy};
 
 /// The options of `cargo xtask ci`.
@@ -121,7 +121,7 @@ fn docs() -> Result<String, Failure> {
     // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
     command.args(["--lib", "--examples", "--bin", "liftbridged", "--bin", "liftbridge", "--bin", "xtask"]);
     println!("    {}", shown(&command));
-    done(run_command(command.env("RUSTDOC", root().join("xtask/rustdoc-check.sh")).env("RUSTDOCFLAGS", "-D warnings")))
+    done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
 }
 
 /// Its warnings fill pages, so they are shown only if it fails.

@@ -145,16 +145,7 @@ impl Following<'_> {
                     self.open.damaged.truncate(end);
                     self.open.follow_log_end().map_err(failed)?;
                 }
-                FollowerEffect::Reset { start } => {
-                    let route = &self.open.context.route;
-                    tracing::info!(stream = %route.stream, partition = %route.partition, %start,
-                        "too far behind: going on where the leader's log starts");
-                    self.open.log.reset(start).map_err(failed)?;
-                    self.open.parked = false;
-                    self.open.damaged = Damage::default();
-                    self.open.context.published_state.show_log_end(start);
-                    self.open.follow_log_end().map_err(failed)?;
-                }
+                FollowerEffect::Reset { start } => self.reset(start).map_err(failed)?,
                 FollowerEffect::Trim { start } => self.trim_damaged(start)?,
                 FollowerEffect::Repair => {
                     if let Some(Message { body: Body::Repair { start, batches }, .. }) = message {
@@ -167,6 +158,25 @@ impl Following<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Empties the log, so that it goes on at `start`.
+    fn reset(&mut self, start: Offset) -> Result<(), AppendError> {
+        let route = &self.open.context.route;
+        tracing::info!(stream = %route.stream, partition = %route.partition, %start,
+            "too far behind: going on where the leader's log starts");
+        // This replica may have every committed record. Then it can be elected before the leader's producers arrive.
+        if self.open.log.log_end() >= start {
+            match self.open.save_producers(start) {
+                Err(AppendError::Storage(error)) if error.shortage().is_some() => {}
+                saved => saved?,
+            }
+        }
+        self.open.log.reset(start)?;
+        self.open.parked = false;
+        self.open.damaged = Damage::default();
+        self.open.context.published_state.show_log_end(start);
+        self.open.follow_log_end()
     }
 
     /// The failure when the leader would cut off records that are committed here. This replica keeps them: only an

@@ -1,9 +1,11 @@
 //! A log start in the metadata log holds for every replica, whatever the replica has and whenever it hears of it.
 
 use liftbridge_replication::{Assignment, Body, LogTail, Message};
-use liftbridge_types::{ArchivePointer, Damage};
+use liftbridge_types::{ArchivePointer, Damage, Stamp};
 
 use super::*;
+use crate::requests::Publish;
+use crate::testing::request;
 use crate::turn::PeerEvent;
 
 fn starts(replicas: &Replicas) -> Vec<u64> {
@@ -108,4 +110,27 @@ async fn a_replica_that_was_cut_off_passes_archived_records_only_when_it_knows_o
     replicas.partition(2).published_state().show_archived(pointer);
     replicas.advance(Duration::from_secs(10)).await;
     assert_eq!((starts(&replicas), replicas.ends(2)), (vec![0; 3], (5, 5)));
+}
+
+#[tokio::test]
+async fn a_replica_that_is_emptied_and_then_killed_and_elected_knows_its_producers() {
+    let mut replicas = replicas(2).await;
+    let stamp = Stamp::from_wire((7, 0, 0), None, false).ok();
+    let message = || vec![Publish { stamp, ack_policy: AckPolicy::All, ..request(b"value") }];
+    drop(replicas.partition(0).post_all(message()));
+    replicas.settle().await;
+    check_same(&replicas, 2, 1).await;
+
+    replicas.cut_off(1, true).await;
+    let (epoch, start) = (replicas.agreed().leader_epoch, Offset::new(1));
+    let reset = Body::Reset { asked: LogTail { epoch: Some(epoch), end: start }, start, archived_end: Offset::ZERO };
+    replicas.partition(1).hear(PeerEvent::Message { from: broker(0), message: Message::new(epoch, reset) });
+    replicas.settle().await;
+    assert_eq!(replicas.partition(1).status().log_start, start);
+    replicas.restart(1, false, |_| {}).await;
+    replicas.elect(1, &[1], &[1]).await;
+    replicas.advance(LONG).await;
+
+    let repeated = replicas.partition(1).post_all(message()).remove(0).await.unwrap().unwrap();
+    assert_eq!((repeated.offset, repeated.duplicate.is_some()), (Offset::ZERO, true));
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, Record};
-use liftbridge_types::{AckPolicy, Compression, Message, Offset, PartitionId, Stamp, StreamName, Subject, Timestamp};
+use liftbridge_types::{
+    AckPolicy, Compression, LeaderEpoch, Message, Offset, PartitionId, Stamp, StreamName, Subject, Timestamp,
+};
 
 /// A request to store one message in one partition.
 #[derive(Clone, Debug)]
@@ -35,6 +37,8 @@ pub struct Publish {
     /// Further messages that are stored right behind this one, all of them or none. They have the next sequences. The
     /// answer is that of the first message.
     pub rest: Option<Arc<[Message]>>,
+    /// The leadership that another server has forwarded it to. Earlier releases name none.
+    pub forwarded_to: Option<LeaderEpoch>,
 }
 
 impl Publish {
@@ -52,6 +56,7 @@ impl Publish {
             stamp: None,
             owner: None,
             rest: None,
+            forwarded_to: None,
         }
     }
 

@@ -7707,6 +7707,9 @@ pub struct ForwardedPublish {
     /// The further messages of an atomic batch.
     #[prost(message, repeated, tag = "12")]
     pub rest: ::prost::alloc::vec::Vec<ForwardedMessage>,
+    /// The epoch in which the receiver leads, as far as the sender knows. A later leadership refuses the message.
+    #[prost(uint64, optional, tag = "13")]
+    pub leader_epoch: ::core::option::Option<u64>,
     #[prost(bytes = "bytes", tag = "15")]
     pub value: ::prost::bytes::Bytes,
 }

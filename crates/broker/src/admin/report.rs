@@ -102,10 +102,6 @@ impl AdminCalls<'_> {
 
 fn traffic_of(stream: &LocalStream) -> TrafficCounts {
     let mut counts = TrafficCounts::default();
-    stream
-        .partitions
-        .iter()
-        .filter_map(|it| it.former_replica())
-        .for_each(|replica| counts += replica.traffic().read());
+    stream.present_and_former_replicas().for_each(|replica| counts += replica.traffic().read());
     counts
 }

@@ -180,6 +180,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_message_for_an_earlier_leadership_is_refused_although_this_broker_leads() {
+        let broker = broker_with_stream().await;
+        let epoch = broker.publishing().target("foo", 0).unwrap().partition.leader_epoch().get();
+        for (epoch, expected) in [(epoch - 1, Err(PublishError::NotLeader)), (epoch, Ok(Offset::ZERO))] {
+            let (QueuedMessage { mut request, reply, permit, end, .. }, outcome) = held();
+            request.forwarded_to = Some(LeaderEpoch::new(epoch));
+            broker.publishing().publish_here(request, reply, permit, end).await;
+            assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), expected);
+        }
+        broker.shutdown(Shutdown::Fast).await;
+    }
+
+    #[tokio::test]
     async fn a_refusal_given_by_a_log_worker_has_the_message_handed_over_again() {
         let broker = broker_with_stream().await;
         for (offset, refusal) in [PublishError::NotLeader, PublishError::ShuttingDown].into_iter().enumerate() {

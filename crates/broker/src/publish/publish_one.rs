@@ -86,6 +86,10 @@ impl PublishCalls<'_> {
             let mut opened = pin!(self.node.replicas.opened.notified());
             opened.as_mut().enable();
             let refusal = match self.target(&request.stream, request.partition) {
+                // Even if this server leads again: it may have refused an earlier message in between.
+                Ok(target) if request.forwarded_to.is_some_and(|epoch| epoch < target.partition.leader_epoch()) => {
+                    return reply.answer(Err(PublishError::NotLeader));
+                }
                 Ok(target) if target.partition.leading_replica().is_some() => {
                     let entering = target.partition.enter();
                     let replica = entering.replica(Purpose::PublishForwarded, &self.node.member);

@@ -30,9 +30,10 @@ struct Line {
     next_ticket: u64,
     /// By ticket. Tickets are in the order in which the messages came.
     waiting: BTreeMap<u64, QueuedMessage>,
-    /// How many messages were handed to `leader` and are not answered yet.
+    /// How many messages were handed over and are not answered yet.
     under_way: usize,
-    leader: Option<BrokerId>,
+    /// The leadership that has got them.
+    epoch: LeaderEpoch,
     /// Every message before this ticket was handed over at least once.
     taken_end: u64,
     /// Whether a task is handing over the messages it took.
@@ -146,7 +147,7 @@ impl Forwarding {
         }
         let given_up = line.give_up(epoch, now);
         self.is_busy.store(line.is_busy(), Ordering::Release);
-        let taken = line.take(leader, now);
+        let taken = line.take(leader, epoch, now);
         // The reply of a refused message may call this queue again, so unlock it first.
         drop(line);
         given_up.into_iter().for_each(|held| held.reply.answer(Err(PublishError::NotLeader)));
@@ -180,11 +181,11 @@ impl Line {
     }
 
     /// See [`Forwarding::take`].
-    fn take(&mut self, leader: Option<BrokerId>, now: Instant) -> Result<Taken, bool> {
+    fn take(&mut self, leader: Option<BrokerId>, epoch: LeaderEpoch, now: Instant) -> Result<Taken, bool> {
         let Some(first) = self.waiting.first_key_value().map(|(ticket, _)| *ticket) else { return Err(false) };
         // A message that returned to the queue waits until those behind it are answered: one of them may have been
         // stored.
-        if self.under_way > 0 && (self.leader != leader || first < self.taken_end) {
+        if self.under_way > 0 && (self.epoch != epoch || first < self.taken_end) {
             return Err(false);
         }
         let is_early = self.not_before.is_some_and(|not_before| now < not_before);
@@ -192,10 +193,11 @@ impl Line {
             return Err(!std::mem::replace(&mut self.is_retry_planned, true));
         };
         self.not_before = None;
+        self.waiting.values_mut().for_each(|held| held.request.forwarded_to = Some(epoch));
         let taken: Vec<(u64, QueuedMessage)> = std::mem::take(&mut self.waiting).into_iter().collect();
         self.under_way += taken.len();
         self.taken_end = self.next_ticket;
-        self.leader = Some(leader.clone());
+        self.epoch = epoch;
         self.is_moving = true;
         Ok((leader, taken))
     }

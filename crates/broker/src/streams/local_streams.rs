@@ -211,6 +211,10 @@ impl LocalPartition {
         (replica_assignment.leader.clone(), replica_assignment.leader_epoch)
     }
 
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        self.replica_assignment.read().leader_epoch
+    }
+
     /// The leader of the partition.
     pub(crate) fn leader(&self) -> Option<BrokerId> {
         self.replica_assignment.read().leader.clone()

@@ -11,8 +11,8 @@ use liftbridge_proto::v1::forwarded_outcome::Outcome;
 use liftbridge_proto::v1::not_resumed;
 use liftbridge_proto::v1::publish_refusal::Reason;
 use liftbridge_types::{
-    AckPolicy, Compression, Header, InvalidMessageId, InvalidTimeToLive, Message, Offset, PartitionId, ProducerEpoch,
-    ProducerId, Sequence, Stamp, StreamName, Subject, Timestamp,
+    AckPolicy, Compression, Header, InvalidMessageId, InvalidTimeToLive, LeaderEpoch, Message, Offset, PartitionId,
+    ProducerEpoch, ProducerId, Sequence, Stamp, StreamName, Subject, Timestamp,
 };
 
 /// Reads the headers of a message or a record.
@@ -45,6 +45,7 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         owner: wire.stamp.as_ref().and_then(|stamp| Owner::parse(&stamp.owner)),
         stamp: wire.stamp.as_ref().map(stamp),
         rest: (!wire.rest.is_empty()).then(|| wire.rest.into_iter().map(further_message).collect()),
+        forwarded_to: wire.leader_epoch.map(LeaderEpoch::new),
     }
 }
 
@@ -87,6 +88,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         stamp,
         owner,
         rest,
+        forwarded_to,
     } = publish;
     let ack_policy = match ack_policy {
         AckPolicy::Leader => v1::ForwardedAckPolicy::Leader,
@@ -106,6 +108,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         compression: if compression == Compression::NONE { String::new() } else { compression.to_string() },
         stamp: stamp.map(|stamp| wire_stamp(stamp, owner.as_ref())),
         rest: rest.iter().flat_map(|rest| rest.iter().cloned()).map(wire_message).collect(),
+        leader_epoch: forwarded_to.map(LeaderEpoch::get),
         value: message.value,
     }
 }
@@ -347,6 +350,7 @@ mod tests {
                         stamp: Stamp::from_wire((7, 2, 9), Some(5), false).ok().filter(|_| key.is_some()),
                         owner: key.as_ref().map(|_| Owner::user("ada")),
                         rest: key.clone().map(|value| [Message { value, ..Message::default() }].into()),
+                        forwarded_to: key.as_ref().map(|_| LeaderEpoch::new(4)),
                     };
                     let arrived = publish(forwarded(sent.clone(), 7));
                     assert_eq!((arrived.stamp, arrived.owner, arrived.rest), (sent.stamp, sent.owner, sent.rest));

@@ -184,6 +184,9 @@ impl<M: Machine> Shard<M> {
     }
 
     async fn until_followed(&self, end: Offset) -> Result<(), KeeperError> {
+        if matches!(*self.progress.borrow(), Progress::Followed(followed) if followed >= end) {
+            return Ok(());
+        }
         let is_decided = |progress: &Progress| match progress {
             Progress::Loading => false,
             Progress::Followed(followed) => *followed >= end,

@@ -22,6 +22,8 @@ use crate::machine::{Machine, Millis};
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
 /// How often a task without the lease looks whether it is back, so that the timers of its machine run again.
 const LEASE_POLL: Millis = 500;
+/// How often a write lets other tasks run first, while they keep adding records.
+const GATHERING_ROUNDS_MAX: usize = 8;
 
 /// What a read of the log finds.
 enum Found<'a> {
@@ -89,6 +91,7 @@ impl<M: Machine> Shard<M> {
                 self.until_news(changed, Some(self.now() + LEASE_POLL)).await;
                 continue;
             }
+            self.gather().await;
             followed = self.follow(followed).await?;
             let (records, deadline) = self.change(|loaded| {
                 loaded.machine.pass_time(self.now());
@@ -103,6 +106,18 @@ impl<M: Machine> Shard<M> {
             }
             let written = self.follow_during(self.write(records), &mut followed).await?;
             self.change(|loaded| loaded.end_write(written))?;
+        }
+    }
+
+    /// Lets the requests that have arrived together add their records. Otherwise the first one gets a sync of its own.
+    async fn gather(&self) {
+        let mut before = 0;
+        for _ in 0..GATHERING_ROUNDS_MAX {
+            let count = self.change(|loaded| loaded.machine.effects().records.len());
+            if std::mem::replace(&mut before, count) == count {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
     }
 

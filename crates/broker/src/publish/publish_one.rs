@@ -90,6 +90,8 @@ impl PublishCalls<'_> {
                 Ok(target) if request.forwarded_to.is_some_and(|epoch| epoch < target.partition.leader_epoch()) => {
                     return reply.answer(Err(PublishError::NotLeader));
                 }
+                // This server has not heard of that leadership yet.
+                Ok(target) if request.forwarded_to > Some(target.partition.leader_epoch()) => PublishError::NotLeader,
                 Ok(target) if target.partition.leading_replica().is_some() => {
                     let entering = target.partition.enter();
                     let replica = entering.replica(Purpose::PublishForwarded, &self.node.member);

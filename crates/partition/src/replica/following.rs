@@ -167,7 +167,8 @@ impl Following<'_> {
             "too far behind: going on where the leader's log starts");
         // This replica may have every committed record. Then it can be elected before the leader's producers arrive.
         if self.open.log.log_end() >= start {
-            match self.open.save_producers(start) {
+            match self.open.save_producers(self.open.context.published_state.seen().high_watermark) {
+                // Only the reset makes room. The state then says that it lacks stamps.
                 Err(AppendError::Storage(error)) if error.shortage().is_some() => {}
                 saved => saved?,
             }

@@ -353,6 +353,7 @@ mod tests {
                         forwarded_to: key.as_ref().map(|_| LeaderEpoch::new(4)),
                     };
                     let arrived = publish(forwarded(sent.clone(), 7));
+                    assert_eq!(arrived.forwarded_to, sent.forwarded_to);
                     assert_eq!((arrived.stamp, arrived.owner, arrived.rest), (sent.stamp, sent.owner, sent.rest));
                     assert_eq!((arrived.stream, arrived.partition), (sent.stream, sent.partition));
                     assert_eq!((arrived.message, arrived.ack_policy), (sent.message, sent.ack_policy));

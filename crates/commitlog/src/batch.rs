@@ -15,8 +15,10 @@ mod open_batch;
 mod part;
 mod records;
 pub(crate) mod remains;
+mod role;
 #[cfg(test)]
 mod tests;
+mod transactional;
 
 use bytes::Bytes;
 use liftbridge_types::{Codec, Offset};
@@ -32,6 +34,7 @@ pub use header::{
 pub use kafka_body::{KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, kafka_epoch, kafka_offset, kafka_time};
 pub use open_batch::{OpenBatch, RecordView, RecordViews};
 pub use records::Records;
+pub use role::BatchRole;
 
 use crate::compression;
 use crate::kafka::KafkaBatchError;

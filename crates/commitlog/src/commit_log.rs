@@ -17,6 +17,7 @@ mod reset;
 mod splice;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod truncate;
 
 use std::collections::VecDeque;
@@ -51,6 +52,7 @@ use crate::segment::Segment;
 use crate::shared::Shared;
 use crate::small_file;
 use crate::storage::{Storage, StorageFile};
+use crate::transactions::loading::Stored;
 
 /// The appending side of a log. A directory has only one; opening a second one fails. Readers come from
 /// [`CommitLog::view`].
@@ -136,6 +138,7 @@ pub struct CommitLog {
     set_aside: Damage,
     /// Whether the offsets that were set aside count as damaged, because another log may still have their records.
     misses_set_aside: bool,
+    transactions: Stored,
     /// Keeps other users from opening the log. It is released last.
     lock: Option<LogLock>,
 }
@@ -223,13 +226,18 @@ impl CommitLog {
             noted_damage: recovered.noted_damage,
             set_aside: recovered.set_aside,
             misses_set_aside: false,
+            transactions: Stored::Nothing,
             lock,
         };
         log.set_aside.trim(log.log_start());
         // Readers need this even if compaction was switched off since.
         log.compacted_end();
         let mut report = recovered.report;
-        let known = look_again(&log.noted_damage, &log.view());
+        if recovered.has_transactions {
+            log.load_transactions()?;
+        }
+        let suspects = log.noted_damage.ranges().iter().chain(log.unread_transactions().ranges()).cloned().collect();
+        let known = look_again(&suspects, &log.view());
         report.damaged.extend(known.ranges().iter().filter(|range| !report.knows(range)).cloned().collect::<Vec<_>>());
         Ok((log, report))
     }
@@ -294,6 +302,7 @@ impl CommitLog {
     /// knows it when it is opened again.
     pub fn note_high_watermark(&mut self, end: Offset) {
         self.high_watermark = self.high_watermark.max(end.min(self.log_end()));
+        self.with_transactions(|state| state.settle(end));
     }
 
     /// Whether the log has no file open for appends, as after [`CommitLog::park`] or before the first append.

@@ -23,6 +23,7 @@
 //!   and may free some.
 //! - A segment with bytes that do not verify stays unchanged. Its records still replace older ones in other segments.
 
+pub(crate) mod decisions;
 pub(crate) mod newest_keys;
 pub(crate) mod plan;
 pub(crate) mod rewrite;
@@ -38,6 +39,7 @@ use std::time::Duration;
 use liftbridge_types::{Offset, Timestamp};
 use thiserror::Error;
 
+use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
 use crate::compaction::rewrite::{Rewrite, Rule};
 use crate::compaction::survey::survey;
@@ -107,6 +109,7 @@ pub struct Compaction {
     pub(crate) totals: CompactionTotals,
     /// See [`Compaction::keep_only_stamps_of`].
     pub(crate) needed_stamps: Option<Vec<Range<Offset>>>,
+    pub(crate) decisions: Decisions,
 }
 
 /// Limits for the files that the pass writes.
@@ -182,7 +185,7 @@ impl Compaction {
         watch.workbench.check_open()?;
         let surveyed_end = match self.surveyed_end {
             Some(end) => end,
-            None => survey(&*self.storage, &self.segments, &self.dirty, &mut self.keys, watch)?,
+            None => survey(&*self.storage, &self.segments, &self.dirty, &mut self.keys, &mut self.decisions, watch)?,
         };
         self.surveyed_end = Some(surveyed_end);
         while self.done.is_none()
@@ -213,7 +216,14 @@ impl Compaction {
             let stored_times = self.stored_times.get(self.next).copied().flatten();
             self.next += 1;
             let (compared_end, needed_stamps) = (self.compared_end(), self.needed_stamps.as_deref());
-            let rule = Rule { keys: &self.keys, now: self.now, stored_times, compared_end, needed_stamps };
+            let rule = Rule {
+                keys: &self.keys,
+                now: self.now,
+                stored_times,
+                compared_end,
+                needed_stamps,
+                decisions: &self.decisions,
+            };
             if !rewrite.add(&segment, &rule, watch)? {
                 self.totals.damaged_segments += 1;
                 self.left_from.get_or_insert(segment.base());

@@ -20,6 +20,8 @@ pub(crate) const KNOWN_DAMAGE: &str = "known-damage";
 pub(crate) const SET_ASIDE: &str = "set-aside";
 /// What the log's user knows of the producers before some offset.
 pub(crate) const PRODUCERS: &str = "producers";
+/// The open and the aborted transactions before some offset.
+pub(crate) const TRANSACTIONS: &str = "transactions";
 
 /// Suffix of a file that is marked for removal. It is unlinked later, at the latest by the next opening.
 pub(crate) const RELEASED_SUFFIX: &str = ".deleted";

@@ -93,9 +93,10 @@ mod tear;
 #[cfg(test)]
 mod testing;
 mod time_lookup;
+mod transactions;
 
 pub use batch::{
-    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, Content, EncodedBatch, EncodedBatchError,
+    BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, BatchRole, Content, EncodedBatch, EncodedBatchError,
     EncodedBatchRules, FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, KafkaRules,
     LEADER_PART_BYTES, LeaderPart, OpenBatch, ProducerStamp, RecordView, RecordViews, Records, kafka_epoch,
     kafka_offset, kafka_time,
@@ -129,6 +130,7 @@ pub use reverse_reader::ReverseReader;
 pub use scrub::Scrubbed;
 pub use small_file::replace_file;
 pub use storage::{DiskVolume, FaultyVolume, FileEntry, MemoryVolume, Storage, StorageFile, Volume};
+pub use transactions::{BatchOutcome, DecidedEnds, OpenTransaction};
 
 /// Compiles the example of the README.
 #[cfg(doctest)]

@@ -9,6 +9,7 @@ use crate::error::ReadError;
 use crate::reader::{ForwardReader, LogView};
 use crate::record::Record;
 use crate::shared::segment_for;
+use crate::transactions::BatchOutcome;
 
 /// Bytes of batches read at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -19,6 +20,8 @@ impl LogView {
     /// The iterator ends at the current end of the log. If it is called again later, it continues with newly appended
     /// records. Damage is reported as one error with its offsets, and the records after it follow. Any other error
     /// ends the iterator. Blocks on file I/O.
+    ///
+    /// It leaves out aborted records, and stops at the first record of an open transaction.
     pub fn records(&self, start: Offset) -> LogRecords {
         LogRecords::new(self.clone(), start, false)
     }
@@ -86,9 +89,8 @@ impl LogRecords {
         Ok(self.batches.len() > 0)
     }
 
-    /// The error for a batch whose records are malformed although its checksums match. The rest of the batch is
-    /// skipped.
-    fn malformed(&mut self, header: &BatchHeader) -> ReadError {
+    /// The error for a batch that cannot be used although its checksums match. The rest of it is skipped.
+    fn unreadable(&mut self, header: &BatchHeader) -> ReadError {
         let offsets = self.next..header.end_offset();
         self.next = offsets.end;
         let segments = self.view.shared.segments();
@@ -118,7 +120,7 @@ impl Iterator for LogRecords {
                     }
                     Some(Err(_)) => {
                         self.current = None;
-                        return Some(Err(self.malformed(&header)));
+                        return Some(Err(self.unreadable(&header)));
                     }
                     None => {
                         self.next = self.next.max(header.end_offset());
@@ -127,8 +129,21 @@ impl Iterator for LogRecords {
                 }
                 continue;
             }
-            self.current = self.batches.next().map(|batch| (*batch.header(), batch.records()));
-            if self.current.is_none() {
+            if let Some(batch) = self.batches.next() {
+                match self.view.outcome_of(&batch) {
+                    BatchOutcome::Committed => self.current = Some((*batch.header(), batch.records())),
+                    BatchOutcome::Unknown if batch.header().end_offset() > self.view.log_start() => {
+                        return Some(Err(self.unreadable(batch.header())));
+                    }
+                    BatchOutcome::Aborted | BatchOutcome::Unknown => {
+                        self.next = self.next.max(batch.header().end_offset())
+                    }
+                    BatchOutcome::Open => {
+                        self.batches = vec::IntoIter::default();
+                        return None;
+                    }
+                }
+            } else {
                 match self.fill() {
                     Ok(true) => {}
                     Ok(false) => return None,

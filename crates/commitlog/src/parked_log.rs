@@ -25,8 +25,9 @@ impl LogEnds {
     /// The ends of the log in `storage`, as opening it would find them.
     ///
     /// `None` if there is no log, or if it must be opened to find out. That is the case if the log was not parked,
-    /// its files changed since, some records were set aside, or a later high watermark was noted. Unknown damage
-    /// inside the log is not searched for. This reads one small file, and another one if damage is known.
+    /// its files changed since, some records were set aside, it has transactions, or a later high watermark was noted.
+    /// Unknown damage inside the log is not searched for. This reads one small file, and another one if damage is
+    /// known.
     ///
     /// # Errors
     /// When the medium cannot be read.
@@ -41,7 +42,7 @@ impl LogEnds {
             return Ok(None);
         }
         let has = |name: &str| files.iter().any(|file| file.name == name);
-        if has(file_names::SET_ASIDE) || has(file_names::COMMITTED_END) {
+        if has(file_names::SET_ASIDE) || has(file_names::COMMITTED_END) || has(file_names::TRANSACTIONS) {
             return Ok(None);
         }
         let is_damaged = has(file_names::KNOWN_DAMAGE);

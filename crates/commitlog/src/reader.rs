@@ -71,7 +71,12 @@ impl LogView {
 
     /// A reader that starts at `start`, or at the oldest remaining record if that is later.
     pub fn reader(&self, start: Offset) -> ForwardReader {
-        ForwardReader { shared: self.shared.clone(), next: start, place: None }
+        ForwardReader { shared: self.shared.clone(), next: start, place: None, decrypts: true }
+    }
+
+    /// The same for a caller that needs only headers, and so no key.
+    pub(crate) fn header_reader(&self, start: Offset) -> ForwardReader {
+        ForwardReader { decrypts: false, ..self.reader(start) }
     }
 
     /// A reader that starts with the record before `end` and goes backwards.
@@ -93,6 +98,7 @@ pub struct ForwardReader {
     shared: Arc<Shared>,
     next: Offset,
     place: Option<ReadPosition>,
+    decrypts: bool,
 }
 
 /// The file and the position where a reader continues.
@@ -213,7 +219,7 @@ impl ForwardReader {
                 }
                 Scanned::Batch { file_position, batch } => {
                     let resume = batch.header().end_offset();
-                    match segment.open_batch(batch) {
+                    match if self.decrypts { segment.open_batch(batch) } else { Ok(batch) } {
                         Ok(batch) => {
                             bytes += batch.bytes().len();
                             batches.push(batch);

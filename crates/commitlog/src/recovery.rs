@@ -86,6 +86,8 @@ pub(crate) struct Recovered {
     pub(crate) high_watermark: Offset,
     /// Whether the high watermark is also noted in a file beside the checkpoint.
     pub(crate) has_committed_notes: bool,
+    /// Whether the log has the file `transactions`.
+    pub(crate) has_transactions: bool,
     /// Offsets that were noted as unreadable. Some may be readable again.
     pub(crate) noted_damage: Damage,
     /// Offsets of damaged records that were set aside here.
@@ -114,6 +116,7 @@ pub(crate) fn recover(storage: &dyn Storage, options: &LogOptions) -> Result<Rec
         keyed: BTreeSet::new(),
         noted_damage: Damage::default(),
         set_aside: Damage::default(),
+        has_transactions: false,
     };
     let files = recovery.take_inventory()?;
     let checkpoint = recovery.load_checkpoint(files.is_empty())?;
@@ -147,6 +150,7 @@ struct Recovery<'a> {
     keyed: BTreeSet<Offset>,
     noted_damage: Damage,
     set_aside: Damage,
+    has_transactions: bool,
 }
 
 impl Recovery<'_> {
@@ -161,6 +165,7 @@ impl Recovery<'_> {
         self.keyed = entries.iter().filter_map(|entry| file_names::parse_key(&entry.name)).collect();
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
         let (has_void_claims, has_known_damage) = (has(file_names::VOID_CLAIMS), has(file_names::KNOWN_DAMAGE));
+        self.has_transactions = has(file_names::TRANSACTIONS);
         let has_set_aside = has(file_names::SET_ASIDE);
         let counts_for_nothing = |name: &String| {
             let leftover = name.ends_with(TEMPORARY_SUFFIX) || name.ends_with(file_names::RELEASED_SUFFIX);
@@ -458,6 +463,7 @@ impl Recovery<'_> {
             newest_time: newest_time(&segments, noted_time).or(checkpoint.and_then(|c| c.newest_time)),
             high_watermark: known.max(noted.unwrap_or_default()).min(log_end),
             has_committed_notes: noted.is_some(),
+            has_transactions: self.has_transactions,
             segments,
             epochs: self.epochs,
             noted_damage: self.noted_damage,

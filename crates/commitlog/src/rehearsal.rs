@@ -24,6 +24,7 @@ use crate::segment::Segment;
 use crate::shared::Shared;
 use crate::small_file;
 use crate::storage::{OverlayDirectory, Storage};
+use crate::transactions::loading::Loading;
 
 /// How often the directory is read again if it changes meanwhile.
 const ATTEMPTS_MAX: usize = 10;
@@ -128,7 +129,14 @@ impl Rehearsal {
     pub fn view(&self) -> LogView {
         let Recovered { segments, log_start, log_end, .. } = &self.recovered;
         let storage = Arc::clone(&self.storage) as Arc<dyn Storage>;
-        LogView::new(Arc::new(Shared::new(storage, segments.clone(), *log_start, *log_end)))
+        let view = LogView::new(Arc::new(Shared::new(storage, segments.clone(), *log_start, *log_end)));
+        if self.recovered.has_transactions {
+            // The stored high watermark may lag. A marker is written after its decision, so each one counts.
+            let (high_watermark, set_aside) = (*log_end, &self.recovered.set_aside);
+            // After a failure, transactional batches count as damaged.
+            let _ = Loading { view: &view, high_watermark, set_aside }.load();
+        }
+        view
     }
 
     /// Scans one of [`Rehearsal::files`] as it would be after opening, like [`scan_file`]. Encrypted batches are

@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use crate::segment::Segment;
 use crate::storage::Storage;
 use crate::tail::Tail;
+use crate::transactions::Transactions;
 
 /// The segments of a log, ascending. The last one receives appends.
 pub(crate) type Segments = Arc<[Arc<Segment>]>;
@@ -20,6 +21,8 @@ pub(crate) struct Shared {
     pub(crate) storage: Arc<dyn Storage>,
     segments: RwLock<Segments>,
     pub(crate) tail: RwLock<Tail>,
+    /// `None` if the log never had a transaction.
+    pub(crate) transactions: RwLock<Option<Transactions>>,
     log_start: AtomicU64,
     log_end: AtomicU64,
     durable_end: AtomicU64,
@@ -40,6 +43,7 @@ impl Shared {
             storage,
             segments: RwLock::new(segments.into()),
             tail: RwLock::new(Tail::default()),
+            transactions: RwLock::default(),
             log_start: AtomicU64::new(log_start.get()),
             log_end: AtomicU64::new(log_end.get()),
             durable_end: AtomicU64::new(log_end.get()),

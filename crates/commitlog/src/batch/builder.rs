@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use liftbridge_types::{Codec, Compression, Header, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp};
 
+use crate::batch::BatchRole;
 use crate::batch::header::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES, ProducerStamp};
 use crate::codec::Cursor;
 use crate::compression::Packer;
@@ -34,6 +35,7 @@ struct Marks {
     may_expire: bool,
     has_message_ids: bool,
     producer: Option<ProducerStamp>,
+    is_transactional: bool,
 }
 
 /// Encodes records into one batch. It can be reused, and after the first batches it needs no allocation per record.
@@ -120,6 +122,7 @@ impl BatchBuilder {
         }
         if self.is_empty() {
             self.marks.producer = other.marks.producer;
+            self.marks.is_transactional = other.marks.is_transactional;
             self.batch.extend_from_slice(records);
             self.record_count = other.record_count;
         } else {
@@ -177,6 +180,16 @@ impl BatchBuilder {
         self.marks.producer = producer;
     }
 
+    /// Makes the batch part of the open transaction of its producer. It has no effect without a stamp.
+    pub fn set_transactional(&mut self, is_transactional: bool) {
+        self.marks.is_transactional = is_transactional;
+    }
+
+    pub(crate) fn role(&self) -> BatchRole {
+        let is_transactional = self.marks.is_transactional && self.marks.producer.is_some();
+        if is_transactional { BatchRole::Transactional } else { BatchRole::Plain }
+    }
+
     /// Sets the flag of this batch that tells replicas to look for message ids in its records. Versions of this library
     /// without this function refuse such a batch.
     pub fn announce_message_ids(&mut self) {
@@ -206,6 +219,7 @@ impl BatchBuilder {
         standing: Standing,
     ) -> (BatchHeader, &[u8]) {
         debug_assert!(!self.is_empty(), "a batch has at least one record");
+        let role = self.role();
         let records = self.batch.get(HEADER_BYTES..).unwrap_or_default();
         let (batch, codec) = match self.packer.pack(self.compression, records) {
             true => (self.packer.batch(), self.compression.codec()),
@@ -228,7 +242,7 @@ impl BatchBuilder {
             has_message_ids: self.marks.has_message_ids,
             is_kafka: false,
         };
-        header.encode_into(batch);
+        header.encode_into(batch, role);
         (header, batch)
     }
 
@@ -244,9 +258,9 @@ impl BatchBuilder {
     }
 
     /// A builder with the records of a batch that was encoded elsewhere. `batch` begins with space for a header.
-    pub(super) fn of_encoded(batch: Vec<u8>, header: &BatchHeader) -> Self {
+    pub(super) fn of_encoded(batch: Vec<u8>, header: &BatchHeader, role: BatchRole) -> Self {
         let BatchHeader { record_count, may_expire, has_message_ids, producer, .. } = *header;
-        let marks = Marks { may_expire, has_message_ids, producer };
+        let marks = Marks { may_expire, has_message_ids, producer, is_transactional: role == BatchRole::Transactional };
         Self { batch, record_count, marks, compression: Compression::NONE, packer: Packer::default() }
     }
 

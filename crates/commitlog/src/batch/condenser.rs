@@ -11,7 +11,7 @@
 use liftbridge_types::{Codec, Compression, Offset};
 
 use crate::batch::records::Walk;
-use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
+use crate::batch::{Batch, BatchError, BatchHeader, BatchRole, HEADER_BYTES};
 use crate::compression::Packer;
 use crate::kafka::KafkaRecord;
 use crate::record::RecordParts;
@@ -41,6 +41,7 @@ struct Last {
     /// Position of the batch in `bytes`.
     at: usize,
     header: BatchHeader,
+    role: BatchRole,
     /// Whether the header in `bytes` is outdated.
     is_changed: bool,
 }
@@ -81,17 +82,18 @@ impl Condenser {
             record_count += u32::from(fate != Fate::Goes);
             changed_count += u32::from(fate != Fate::Stays);
         }
-        let producer = header.producer.filter(|_| record_count > 0 || needs_stamp);
+        let producer = header.producer.filter(|_| record_count > 0 || needs_stamp || batch.role().is_marker());
+        let role = if producer == header.producer { batch.role() } else { BatchRole::Plain };
         let is_changed = changed_count > 0 || producer != header.producer;
-        let header = BatchHeader { producer, ..header };
-        if record_count == 0 && self.last.as_mut().is_some_and(|last| last.span(&header)) {
+        let header = BatchHeader { producer, is_kafka: false, ..header };
+        if record_count == 0 && role == BatchRole::Plain && self.last.as_mut().is_some_and(|last| last.span(&header)) {
             self.bytes.truncate(at);
         } else {
             self.seal_last(at);
             let codec = self.pack_again(at, batch, changed_count > 0);
             let bytes = u32::try_from(self.bytes.len() - at).expect("a batch does not grow by losing records");
             let header = BatchHeader { record_count, bytes, codec, ..header };
-            self.last = Some(Last { at, header, is_changed });
+            self.last = Some(Last { at, header, role, is_changed });
         }
         Ok(changed_count)
     }
@@ -112,7 +114,7 @@ impl Condenser {
             let at = self.bytes.len();
             self.seal_last(at);
             self.bytes.extend_from_slice(kept.bytes());
-            self.last = Some(Last { at, header, is_changed: false });
+            self.last = Some(Last { at, header, role: kept.role(), is_changed: false });
         }
         Ok(batch.header().record_count - header.record_count)
     }
@@ -166,7 +168,7 @@ impl Condenser {
         if let Some(last) = self.last.as_ref().filter(|last| last.is_changed)
             && let Some(batch) = self.bytes.get_mut(last.at..end)
         {
-            last.header.encode_into(batch);
+            last.header.encode_into(batch, last.role);
         }
     }
 }

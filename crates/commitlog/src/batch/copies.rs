@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use liftbridge_types::{Codec, LeaderEpoch, Offset, TIME_TO_LIVE_HEADER, Timestamp};
 
-use crate::batch::Batch;
 use crate::batch::header::{BATCH_BYTES_MAX, BatchHeader, HEADER_BYTES};
+use crate::batch::{Batch, BatchRole};
 use crate::record::{Record, RecordTooLarge, encode_record};
 
 impl Batch {
@@ -34,7 +34,7 @@ impl Batch {
             has_message_ids: false,
             is_kafka: false,
         };
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, BatchRole::Plain);
         Ok(Self { header, bytes: Bytes::from(bytes) })
     }
 

@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use crate::batch::builder::{BatchBuilder, Standing};
 use crate::batch::header::{BatchHeader, FLAG_CODEC_MASK, FLAGS_AT, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
-use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, OpenBatch};
+use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchRole, OpenBatch};
 use crate::codec::Cursor;
 use crate::compression;
 use crate::record::{RecordFault, RecordParts};
@@ -140,11 +140,14 @@ impl EncodedBatch {
     /// # Errors
     /// The first error found.
     pub fn check(bytes: Vec<u8>, rules: &EncodedBatchRules<'_>) -> Result<Self, EncodedBatchError> {
-        Self::check_and_inspect(bytes, rules, &mut |_, _| {})
+        let batch = Self::check_and_inspect(bytes, rules, &mut |_, _| {})?;
+        let is_plain = batch.role() == BatchRole::Plain;
+        if is_plain { Ok(batch) } else { Err(BatchError::Unsupported { feature: "transactions" }.into()) }
     }
 
     /// Like [`Self::check`], for a caller with rules of its own. `inspect` gets each message and its position, before
-    /// `rules` are applied to it. So the batch is decompressed and read only once.
+    /// `rules` are applied to it. So the batch is decompressed and read only once. The batch may be
+    /// [transactional](Self::role).
     ///
     /// # Errors
     /// The first error found.
@@ -183,10 +186,26 @@ impl EncodedBatch {
     /// When the batch does not verify.
     pub fn copy_of(bytes: &Bytes) -> Result<Self, BatchError> {
         let batch = Batch::parse(bytes)?;
+        if batch.role() != BatchRole::Plain {
+            return Err(BatchError::Unsupported { feature: "transactions" });
+        }
         let (header, mut bytes) = (BatchHeader { producer: None, ..*batch.header() }, batch.bytes().to_vec());
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, BatchRole::Plain);
         let (payload_bytes, copied_time) = (bytes.len() - HEADER_BYTES, Some(header.append_time));
         Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts: false, copied_time })
+    }
+
+    /// A marker with this role.
+    pub(crate) fn marker(producer: ProducerStamp, role: BatchRole) -> Self {
+        let mut bytes = vec![0; HEADER_BYTES];
+        let header = BatchHeader { producer: Some(producer), ..BatchHeader::unplaced() };
+        header.encode_into(&mut bytes, role);
+        Self { header, bytes, payload_bytes: 0, has_message_ids: false, has_trace_contexts: false, copied_time: None }
+    }
+
+    /// What it has to do with a transaction.
+    pub fn role(&self) -> BatchRole {
+        BatchRole::of(&self.bytes)
     }
 
     pub(crate) fn copied_time(&self) -> Option<Timestamp> {
@@ -231,8 +250,8 @@ impl EncodedBatch {
 
     /// The records in a builder, for a log that compresses them in another way.
     pub fn into_builder(self) -> BatchBuilder {
-        let plain = self.unpacked().unwrap_or(self.bytes);
-        BatchBuilder::of_encoded(plain, &self.header)
+        let (role, plain) = (self.role(), self.unpacked().unwrap_or(self.bytes));
+        BatchBuilder::of_encoded(plain, &self.header, role)
     }
 
     /// The stamp in the header. The caller has to check it, because the log does not.
@@ -253,7 +272,8 @@ impl EncodedBatch {
     /// Sets or clears the flag of [`BatchBuilder::announce_message_ids`], whatever the client has set.
     pub fn announce_message_ids(&mut self, is_announced: bool) {
         if std::mem::replace(&mut self.header.has_message_ids, is_announced) != is_announced {
-            self.header.encode_into(&mut self.bytes);
+            let role = self.role();
+            self.header.encode_into(&mut self.bytes, role);
         }
     }
 

@@ -27,7 +27,8 @@
 //! | 68 | base sequence | 4 | |
 //!
 //! Flags: bits 0-2 are the codec of the records (0 = none). Bit 3 = encrypted, 4 = transactional, 5 = control, 6 = a
-//! record may expire, 7 = the body is a Kafka section, 8 = a record may have a message id. The other bits are zero.
+//! record may expire, 7 = the body is a Kafka section, 8 = a record may have a message id, 9 = the marker commits. The
+//! other bits are zero.
 //!
 //! Numbers are little-endian. The leader writes bytes 0..44.
 
@@ -36,6 +37,8 @@ use std::ops::{Range, RangeInclusive};
 use liftbridge_types::{Codec, InvalidStamp, LeaderEpoch, Offset, Stamp, Timestamp};
 
 use crate::batch::BatchError;
+pub(super) use crate::batch::role::FLAGS_AT;
+use crate::batch::role::{BatchRole, FLAGS_OF_ROLE};
 use crate::checksum::crc32c;
 use crate::codec::{CodecError, Cursor};
 
@@ -49,11 +52,9 @@ pub const BATCH_BYTES_MAX: u32 = 128 * 1024 * 1024;
 pub const FORMAT_VERSION: u8 = 1;
 
 /// The length of a batch without records.
-const HEADER_BYTES_U32: u32 = 72;
+pub(super) const HEADER_BYTES_U32: u32 = 72;
 /// The position of the length in the header.
 const LENGTH_AT: Range<usize> = 32..36;
-/// The position of the flags in the header.
-pub(super) const FLAGS_AT: Range<usize> = 48..50;
 /// The position of the last offset delta in the header.
 pub(super) const LAST_OFFSET_DELTA_AT: Range<usize> = 52..56;
 /// The position of the record count in the header.
@@ -71,8 +72,6 @@ const PRODUCER_NONE: u64 = u64::MAX;
 // Flags. Stored on disk: never reuse a bit.
 pub(super) const FLAG_CODEC_MASK: u16 = 0b111;
 const FLAG_ENCRYPTED: u16 = 1 << 3;
-const FLAG_TRANSACTIONAL: u16 = 1 << 4;
-const FLAG_CONTROL: u16 = 1 << 5;
 const FLAG_MAY_EXPIRE: u16 = 1 << 6;
 const FLAG_KAFKA: u16 = 1 << 7;
 const FLAG_MESSAGE_IDS: u16 = 1 << 8;
@@ -225,6 +224,26 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// The header of an empty batch of one offset that is in no log yet.
+    pub(super) fn unplaced() -> Self {
+        Self {
+            base_offset: Offset::ZERO,
+            leader_epoch: LeaderEpoch::default(),
+            append_time: Timestamp::default(),
+            stable_end: None,
+            high_watermark: None,
+            bytes: HEADER_BYTES_U32,
+            last_offset_delta: 0,
+            record_count: 0,
+            producer: None,
+            codec: Codec::None,
+            is_encrypted: false,
+            may_expire: false,
+            has_message_ids: false,
+            is_kafka: false,
+        }
+    }
+
     /// Decodes the leader's part of the batch at the start of `bytes`. The first [`LEADER_PART_BYTES`] bytes are
     /// enough. This does not check the rest of the batch: use [`Batch::verify`](crate::Batch::verify) for that.
     ///
@@ -278,7 +297,8 @@ impl BatchHeader {
     /// Decodes the fields from the flags on.
     fn decode_fields(leader: LeaderPart, mut cursor: Cursor<'_>) -> Result<Self, BatchError> {
         let flags = read(cursor.u16())?;
-        let codec = codec_of(flags & !(FLAG_ENCRYPTED | FLAG_MAY_EXPIRE | FLAG_KAFKA | FLAG_MESSAGE_IDS))?;
+        let codec =
+            codec_of(flags & !(FLAG_ENCRYPTED | FLAG_MAY_EXPIRE | FLAG_KAFKA | FLAG_MESSAGE_IDS | FLAGS_OF_ROLE))?;
         let producer_epoch = read(cursor.u16())?;
         let last_offset_delta = read(cursor.u32())?;
         let producer_id = read(cursor.u64())?;
@@ -306,6 +326,7 @@ impl BatchHeader {
             has_message_ids: flags & FLAG_MESSAGE_IDS != 0,
         };
         header.check()?;
+        check_role(flags, &header)?;
         Ok(header)
     }
 
@@ -327,9 +348,9 @@ impl BatchHeader {
     }
 
     /// The header fields that encryption authenticates: all but the checksums and the length.
-    pub(crate) fn authenticated(&self) -> [u8; HEADER_BYTES] {
+    pub(crate) fn authenticated(&self, role: BatchRole) -> [u8; HEADER_BYTES] {
         let mut fields = [0; HEADER_BYTES];
-        self.encode_into(&mut fields);
+        self.encode_into(&mut fields, role);
         for derived in [4..8, LENGTH_AT, 44..48] {
             fields[derived].fill(0);
         }
@@ -343,11 +364,11 @@ impl BatchHeader {
     }
 
     /// Writes the header with both checksums over the first bytes of `batch`. The records must already follow it.
-    pub(crate) fn encode_into(&self, batch: &mut [u8]) {
+    pub(crate) fn encode_into(&self, batch: &mut [u8], role: BatchRole) {
         let none = ProducerStamp { id: PRODUCER_NONE, epoch: 0, base_sequence: 0 };
         let producer = self.producer.unwrap_or(none);
         self.encode_leader_part_into(batch);
-        batch[FLAGS_AT].copy_from_slice(&self.flags().to_le_bytes());
+        batch[FLAGS_AT].copy_from_slice(&(self.flags() | role.flags()).to_le_bytes());
         batch[50..52].copy_from_slice(&producer.epoch.to_le_bytes());
         batch[LAST_OFFSET_DELTA_AT].copy_from_slice(&self.last_offset_delta.to_le_bytes());
         batch[56..64].copy_from_slice(&producer.id.to_le_bytes());
@@ -377,8 +398,6 @@ fn codec_of(flags: u16) -> Result<Codec, BatchError> {
     match (flags & !FLAG_CODEC_MASK, codec) {
         (0, Some((_, codec))) => Ok(*codec),
         (0, None) => unsupported("a codec of a later version"),
-        _ if flags & FLAG_TRANSACTIONAL != 0 => unsupported("transactions"),
-        _ if flags & FLAG_CONTROL != 0 => unsupported("control records"),
         _ => unsupported("a flag of a later version"),
     }
 }
@@ -387,4 +406,17 @@ fn codec_of(flags: u16) -> Result<Codec, BatchError> {
 /// not occur.
 fn read<T>(field: Result<T, CodecError>) -> Result<T, BatchError> {
     field.map_err(|_| BatchError::Truncated { needed: HEADER_BYTES, available: 0 })
+}
+
+/// Checks that the flags of transactions fit the rest of the header.
+fn check_role(flags: u16, header: &BatchHeader) -> Result<(), BatchError> {
+    let fits = BatchRole::in_flags(flags).is_some_and(|role| match role {
+        BatchRole::Plain => true,
+        BatchRole::Lost => header.producer.is_none() && header.record_count == 0,
+        BatchRole::Transactional => header.producer.is_some(),
+        BatchRole::Commit | BatchRole::Abort => {
+            header.producer.is_some() && (header.record_count, header.last_offset_delta) == (0, 0)
+        }
+    });
+    if fits { Ok(()) } else { Err(BatchError::Field { field: "flags", value: flags.into() }) }
 }

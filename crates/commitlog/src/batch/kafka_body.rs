@@ -67,6 +67,9 @@ impl Batch {
         if self.header.is_kafka {
             return Ok(vec![self.kafka_section()?]);
         }
+        if let Some(marker) = self.kafka_marker() {
+            return Ok(vec![marker]);
+        }
         let (mut batches, mut writer, mut base) = (Vec::new(), KafkaWriter::default(), self.header.base_offset);
         let mut finish = |writer: &mut KafkaWriter, base: &mut Offset, end: Offset, has_append_time: bool| {
             while *base < end {
@@ -115,7 +118,7 @@ impl Batch {
         let too_large = KafkaBatchError::TooLarge { limit: BATCH_BYTES_MAX as usize, unit: "bytes after conversion" };
         let length = u32::try_from(bytes.len()).ok().filter(|length| *length <= BATCH_BYTES_MAX).ok_or(too_large)?;
         let header = BatchHeader { is_kafka: false, bytes: length, ..self.header };
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, self.role());
         Ok(Self { header, bytes: bytes.into() })
     }
 
@@ -209,7 +212,7 @@ impl Batch {
         }
         let length = u32::try_from(bytes.len()).expect("the records were decompressed within the limit of a batch");
         let header = BatchHeader { record_count, bytes: length, is_kafka: record_count > 0, ..header };
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, self.role());
         Ok(Self { header, bytes: bytes.into() })
     }
 }

@@ -72,7 +72,7 @@ impl Batch {
         let length =
             u32::try_from(bytes.len()).expect("no record grows by moving nearer to the beginning of its batch");
         let header = BatchHeader { bytes: length, record_count, codec: Codec::None, ..header };
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, self.role());
         Ok(Self { header, bytes: Bytes::from(bytes) })
     }
 }

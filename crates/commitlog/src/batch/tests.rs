@@ -224,9 +224,7 @@ fn unsupported_features_are_named() {
     };
     check(5, "a codec of a later version");
     check(7, "a codec of a later version");
-    check(1 << 4, "transactions");
-    check(1 << 5, "control records");
-    check(1 << 9, "a flag of a later version");
+    check(1 << 10, "a flag of a later version");
     check(1 << 15, "a flag of a later version");
 }
 
@@ -236,7 +234,7 @@ fn a_producer_survives_the_round_trip() {
     let mut bytes = small().to_vec();
     let header =
         BatchHeader { producer, stable_end: None, high_watermark: None, ..*Batch::parse(&small()).unwrap().header() };
-    header.encode_into(&mut bytes);
+    header.encode_into(&mut bytes, BatchRole::Plain);
     assert_eq!(Batch::parse(&bytes.into()).unwrap().header(), &header);
 }
 

@@ -9,7 +9,7 @@ use liftbridge_types::{LeaderEpoch, Offset, StreamCompression, SyncPolicy, Times
 
 use super::durability::sync_unless_failed;
 use super::{Active, CommitLog};
-use crate::batch::{Batch, BatchBuilder, BatchHeader, EncodedBatch, Standing};
+use crate::batch::{Batch, BatchBuilder, BatchHeader, BatchRole, EncodedBatch, Standing};
 use crate::encryption::data_key::ENCRYPTION_BYTES;
 use crate::encryption::{KeyError, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError};
@@ -49,6 +49,8 @@ impl CommitLog {
             return Ok(Appended { offsets: base..base, time });
         }
         self.check_usable()?;
+        let role = builder.role();
+        self.prepare_transactions(role == BatchRole::Plain)?;
         let end = base.plus(u64::from(builder.record_count()));
         self.prepare_active((time, time), (builder.bytes() + ENCRYPTION_BYTES) as u64, end)?;
         let standing = self.standing();
@@ -61,7 +63,7 @@ impl CommitLog {
         let stored_bytes = stored.len() as u64;
         let kept =
             if bytes.len() <= self.options.tail_bytes_max { Some(builder.take_sealed(&mut self.spare)) } else { None };
-        self.publish(position, stored_bytes, header, kept);
+        self.publish(position, stored_bytes, header, role, kept);
         builder.clear();
         Ok(Appended { offsets: base..end, time })
     }
@@ -80,6 +82,8 @@ impl CommitLog {
         let base = self.log_end();
         let time = batch.copied_time().unwrap_or_else(|| next_time(self.newest_time, now));
         self.check_usable()?;
+        let role = batch.role();
+        self.prepare_transactions(role == BatchRole::Plain)?;
         let end = base.plus(u64::from(batch.offset_count()));
         self.prepare_active((time, time), (batch.bytes() + ENCRYPTION_BYTES) as u64, end)?;
         let (header, bytes) = batch.seal(base, epoch, time, self.standing());
@@ -87,7 +91,7 @@ impl CommitLog {
         let position = self.write(&mut [IoSlice::new(&stored)])?;
         let stored_bytes = stored.len() as u64;
         let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::from(bytes));
-        self.publish(position, stored_bytes, header, kept);
+        self.publish(position, stored_bytes, header, role, kept);
         Ok(Appended { offsets: base..end, time })
     }
 
@@ -111,6 +115,7 @@ impl CommitLog {
             return Ok(Appended { offsets: base..base, time: self.newest_time.unwrap_or_default() });
         };
         self.check_usable()?;
+        self.prepare_transactions(batches.iter().all(|batch| batch.role() == BatchRole::Plain))?;
         let mut rest = bytes.clone();
         for run in batches.chunk_by(|a, b| a.header().latest_time() < b.header().append_time) {
             let run_bytes = run.iter().map(|batch| batch.bytes().len()).sum();
@@ -142,7 +147,7 @@ impl CommitLog {
             let bytes = batch.bytes();
             let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::copy_from_slice(bytes));
             let stored_bytes = batch.bytes().len() as u64 + extra_bytes;
-            self.publish(position, stored_bytes, *batch.header(), kept);
+            self.publish(position, stored_bytes, *batch.header(), batch.role(), kept);
             position += stored_bytes;
         }
         Ok(())
@@ -195,7 +200,8 @@ impl CommitLog {
 
     /// Makes a batch visible to readers. The batch takes `stored_bytes` at `position`. `kept` holds its bytes if
     /// readers near the end may read them from memory.
-    fn publish(&mut self, position: u64, stored_bytes: u64, header: BatchHeader, kept: Option<Bytes>) {
+    fn publish(&mut self, position: u64, stored_bytes: u64, header: BatchHeader, role: BatchRole, kept: Option<Bytes>) {
+        self.with_transactions(|state| state.push(header, role));
         let active = self.active.as_ref().expect("the batch was written to it");
         let segment = &active.segment;
         let entry = IndexEntry::new(segment.base(), header.base_offset, position, header.append_time);

@@ -45,7 +45,8 @@ impl CommitLog {
         let segments = self.shared.segments();
         let times = release_times(&segments, now);
         let facts: Vec<SegmentFacts> = segments.iter().zip(times).map(|(segment, time)| facts(segment, time)).collect();
-        let count = releasable(&facts, &self.options.retention, now, high_watermark);
+        let decided_end = self.decided_ends(high_watermark).decided_end;
+        let count = releasable(&facts, &self.options.retention, now, decided_end);
         let log_start = segments.get(count).map_or(self.log_end(), |segment| segment.base());
         self.let_go_before(log_start.max(self.log_start()), high_watermark)
     }
@@ -171,6 +172,7 @@ impl CommitLog {
     fn begin_at_least(&mut self, log_start: Offset) {
         let log_start = log_start.max(self.log_start());
         self.shared.set_log_start(log_start);
+        self.with_transactions(|state| state.trim(log_start));
         self.epochs_dirty |= self.epochs.trim(log_start);
     }
 

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use liftbridge_types::{Offset, Timestamp};
 
 use super::CommitLog;
+use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
 use crate::compaction::plan::{Plan, SegmentFacts, plan};
 use crate::compaction::workbench::Workbench;
@@ -52,7 +53,7 @@ impl CommitLog {
             options.dirty_percent_min = 0;
         }
         // A record that a crash may still remove does not replace older ones.
-        let committed = high_watermark.min(self.durable_end());
+        let committed = self.decided_ends(high_watermark).decided_end.min(self.durable_end());
         let Plan { segment_count, dirty_from } = plan(&facts, &options, self.compacted_end(), now, committed)?;
         let workbench = Arc::<Workbench>::default();
         self.workbench = Arc::downgrade(&workbench);
@@ -78,6 +79,7 @@ impl CommitLog {
             is_outdated: false,
             totals: CompactionTotals::default(),
             needed_stamps: None,
+            decisions: Decisions::of(self.view()),
         })
     }
 

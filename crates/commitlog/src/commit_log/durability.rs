@@ -156,6 +156,7 @@ impl CommitLog {
     pub fn checkpoint(&mut self, high_watermark: Offset) -> Result<(), AppendError> {
         self.sync()?;
         self.note_high_watermark(high_watermark);
+        self.store_transactions()?;
         if self.checkpointed == Some((self.log_end(), high_watermark)) {
             return Ok(());
         }

@@ -91,7 +91,7 @@ impl CommitLog {
         let result = self.fill(index, &gap, &good, rest_from).and_then(|()| {
             self.settle_set_aside(&whole)?;
             self.mark_missing();
-            Ok(())
+            self.mend_transactions(&whole, &good)
         });
         result.map(|()| Repair::Whole(whole)).map_err(|error| match error {
             AppendError::Storage(error) => self.fail(error),

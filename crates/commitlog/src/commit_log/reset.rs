@@ -28,7 +28,7 @@ impl CommitLog {
         } else if start <= end {
             return Ok(());
         }
-        let result = self.begin_at(start);
+        let result = self.begin_at(start).and_then(|()| self.cut_transactions());
         result.map_err(|error| match error {
             AppendError::Storage(error) => self.fail(error),
             other => other,

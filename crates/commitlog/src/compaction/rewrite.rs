@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use liftbridge_types::{Offset, Timestamp};
 
-use crate::batch::BatchHeader;
 use crate::batch::condenser::{Condenser, Fate};
+use crate::batch::{BatchHeader, BatchRole};
 use crate::batch_scanner::{BatchScanner, OFFSETS_IN_SEGMENT_MAX, Scanned};
+use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
 use crate::compaction::{CompactedSegment, CompactionError, OutputLimits, Watch, open};
 use crate::error::LogError;
@@ -46,6 +47,7 @@ pub(crate) struct Rule<'a> {
     pub(crate) compared_end: Offset,
     /// The offsets whose stamps have to stay, ascending and without overlap. `None` = all.
     pub(crate) needed_stamps: Option<&'a [Range<Offset>]>,
+    pub(crate) decisions: &'a Decisions,
 }
 
 impl Rule<'_> {
@@ -151,9 +153,14 @@ impl<'a> Rewrite<'a> {
             let Scanned::Batch { file_position, batch } = scanned else { return self.undo(begin) };
             let Ok(batch) = segment.open_batch(batch) else { return self.undo(begin) };
             watch.advance(batch.bytes().len() as u64)?;
+            let batch =
+                if rule.decisions.is_needless_marker(&batch) { batch.header_alone(BatchRole::Plain) } else { batch };
             let header = batch.header();
             let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
             let pushed = match header.is_kafka {
+                _ if rule.decisions.is_aborted(&batch) => {
+                    self.condenser.push(&batch, rule.needs_stamp(header), |_, _| Fate::Goes)
+                }
                 true => self
                     .condenser
                     .push_kafka(&batch, rule.needs_stamp(header), |key, at| rule.keys.is_replaced(key, at)),

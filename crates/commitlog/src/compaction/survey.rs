@@ -6,6 +6,7 @@ use std::sync::Arc;
 use liftbridge_types::Offset;
 
 use crate::batch_scanner::{BatchScanner, Scanned};
+use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
 use crate::compaction::{CompactionError, Watch, open};
 use crate::segment::Segment;
@@ -18,6 +19,7 @@ pub(crate) fn survey(
     segments: &[Arc<Segment>],
     dirty: &Range<Offset>,
     keys: &mut NewestKeys,
+    decisions: &mut Decisions,
     watch: &mut Watch<'_>,
 ) -> Result<Offset, CompactionError> {
     for segment in segments.iter().filter(|segment| segment.end() > dirty.start && segment.base() < dirty.end) {
@@ -27,7 +29,10 @@ pub(crate) fn survey(
             // Bytes that do not verify have no keys. Their segment stays unchanged.
             let Scanned::Batch { batch, .. } = scanned else { continue };
             watch.advance(batch.bytes().len() as u64)?;
-            if batch.header().end_offset() <= dirty.start {
+            if batch.header().end_offset() <= dirty.start
+                || batch.header().base_offset >= dirty.end
+                || !decisions.survey(&batch)
+            {
                 continue;
             }
             let Ok(batch) = segment.open_batch(batch) else { continue };

@@ -14,7 +14,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
 use super::{DATA_KEY_BYTES, KeyError, NONCE_BYTES, TAG_BYTES, random};
-use crate::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
+use crate::batch::{Batch, BatchError, BatchHeader, BatchRole, HEADER_BYTES};
 
 /// How many bytes encryption adds to a batch.
 pub(crate) const ENCRYPTION_BYTES: usize = NONCE_BYTES + TAG_BYTES;
@@ -56,12 +56,12 @@ impl DataKey {
         target.extend_from_slice(&[0; HEADER_BYTES]);
         target.extend_from_slice(&nonce);
         target.extend_from_slice(records);
-        let covered = header.authenticated();
+        let covered = header.authenticated(BatchRole::of(batch));
         let sealed = target.get_mut(begin + RECORDS_AT..).unwrap_or_default();
         let nonce = Nonce::assume_unique_for_key(nonce);
         let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(covered), sealed);
         target.extend_from_slice(tag.map_err(|_| KeyError::Damaged)?.as_ref());
-        header.encode_into(target.get_mut(begin..).unwrap_or_default());
+        header.encode_into(target.get_mut(begin..).unwrap_or_default(), BatchRole::of(batch));
         Ok(())
     }
 
@@ -79,7 +79,7 @@ impl DataKey {
     /// The decrypted batch.
     pub(crate) fn open(&self, batch: &Batch) -> Result<Batch, BatchError> {
         let header = batch.header();
-        let covered = header.authenticated();
+        let covered = header.authenticated(batch.role());
         let nonce = batch.bytes().get(HEADER_BYTES..).and_then(|rest| rest.first_chunk::<NONCE_BYTES>());
         let sealed = batch.bytes().get(RECORDS_AT..).filter(|sealed| sealed.len() >= TAG_BYTES);
         let (Some(nonce), Some(sealed)) = (nonce, sealed) else { return Err(BatchError::Forged) };
@@ -92,7 +92,7 @@ impl DataKey {
         opened.truncate(opened.len() - TAG_BYTES);
         let bytes = u32::try_from(opened.len()).map_err(|_| BatchError::Forged)?;
         let header = BatchHeader { is_encrypted: false, bytes, ..*header };
-        header.encode_into(&mut opened);
+        header.encode_into(&mut opened, batch.role());
         Ok(Batch::from_sealed(header, Bytes::from(opened)))
     }
 

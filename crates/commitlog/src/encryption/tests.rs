@@ -247,7 +247,7 @@ fn a_batch_that_was_moved_or_changed_with_good_checksums_is_damage() {
     assert_eq!(sealed.records().collect::<Vec<_>>(), [Err(BatchError::Encrypted)]);
     let moved = crate::batch::BatchHeader { base_offset: Offset::new(6), ..*sealed.header() };
     let mut bytes = sealed.bytes().to_vec();
-    moved.encode_into(&mut bytes);
+    moved.encode_into(&mut bytes, crate::BatchRole::Plain);
     let moved = Batch::verify(&bytes.into()).unwrap();
     assert_eq!(moved.header(), other.header());
     assert_eq!(key.open(&moved), Err(BatchError::Forged));
@@ -266,7 +266,7 @@ fn a_batch_that_does_not_open_is_damage_that_is_repaired() {
     let first = Batch::verify(&Bytes::copy_from_slice(&stored)).unwrap();
     let last = crate::batch::HEADER_BYTES + 20;
     stored[last] ^= 1;
-    first.header().encode_into(&mut stored[..first.bytes().len()]);
+    first.header().encode_into(&mut stored[..first.bytes().len()], crate::BatchRole::Plain);
     file.truncate(0).unwrap();
     file.append(0, &mut [std::io::IoSlice::new(&stored)]).unwrap();
     let found = log.view().reader(Offset::ZERO).read(Offset::MAX, 10_000);

@@ -2,9 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use liftbridge_types::{Codec, LeaderEpoch, Offset, ProducerEpoch, Timestamp, is_traceparent};
+use liftbridge_types::{ProducerEpoch, is_traceparent};
 
 use super::{Content, EncodedBatch, Encoding, PLAIN_BYTES_MAX, SLACK_BYTES};
+use crate::batch::BatchRole;
 use crate::batch::header::{BatchHeader, HEADER_BYTES, ProducerStamp};
 use crate::kafka::{KafkaBatch, KafkaBatchError, KafkaHead, KafkaProducer, KafkaRecord, NO_TIME};
 
@@ -69,10 +70,13 @@ impl EncodedBatch {
     /// # Errors
     /// The first error found.
     pub fn of_kafka(batch: &KafkaBatch, rules: &KafkaRules) -> Result<Self, KafkaBatchError> {
+        if batch.head().is_transactional {
+            return Err(KafkaBatchError::Transaction);
+        }
         Self::of_kafka_and_inspect(batch, rules, &mut |_, _| {})
     }
 
-    /// Like [`Self::of_kafka`], with the `inspect` of [`Self::check_and_inspect`].
+    /// Like [`Self::of_kafka`], with the `inspect` of [`Self::check_and_inspect`]. The batch may be transactional.
     ///
     /// # Errors
     /// The first error found.
@@ -94,28 +98,20 @@ impl EncodedBatch {
         bytes.resize(HEADER_BYTES, 0);
         bytes.extend_from_slice(section);
         let header = BatchHeader {
-            base_offset: Offset::ZERO,
-            leader_epoch: LeaderEpoch::default(),
-            append_time: Timestamp::default(),
-            stable_end: None,
-            high_watermark: None,
             bytes: u32::try_from(bytes.len()).expect("`check_records` has limited the size"),
             last_offset_delta: head.last_offset_delta,
             record_count: head.record_count,
             producer: head.producer.map(stamp).transpose()?,
-            codec: Codec::None,
-            is_encrypted: false,
-            may_expire: false,
-            has_message_ids: false,
             is_kafka: head.record_count > 0,
+            ..BatchHeader::unplaced()
         };
-        header.encode_into(&mut bytes);
+        header.encode_into(&mut bytes, if head.is_transactional { BatchRole::Transactional } else { BatchRole::Plain });
         Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts, copied_time: None })
     }
 }
 
 fn check_head(head: &KafkaHead, rules: &KafkaRules) -> Result<(), KafkaBatchError> {
-    if head.is_transactional || head.is_control {
+    if head.is_control || head.is_transactional && (rules.is_copy || head.producer.is_none()) {
         return Err(KafkaBatchError::Transaction);
     }
     if head.record_count as usize > RECORDS_MAX {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use liftbridge_types::{Codec, Damage, LeaderEpoch, Offset, Timestamp};
 
 use super::{Gap, OffsetState};
-use crate::batch::{Batch, BatchHeader, HEADER_BYTES};
+use crate::batch::{Batch, BatchHeader, BatchRole, HEADER_BYTES};
 use crate::commit_log::CommitLog;
 use crate::error::{AppendError, LogError, ReadError};
 use crate::file_copy::copy_range;
@@ -163,7 +163,8 @@ impl CommitLog {
             has_message_ids: false,
         };
         let mut bytes = vec![0; HEADER_BYTES];
-        header.encode_into(&mut bytes);
+        // A replica that copies the hole must not take it for a commit marker that compaction has removed.
+        header.encode_into(&mut bytes, self.with_transactions(|_| BatchRole::Lost).unwrap_or_default());
         Batch::from_sealed(header, Bytes::from(bytes))
     }
 

@@ -124,6 +124,21 @@ tests:
               description: 40% of the disk of c is free.
               runbook_url: docs/alerts.md#liftbridgediskfills
 
+  - name: the time-out of a transaction has no effect
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_transactions_overdue{instance="a"}', values: 0 2}
+      - {series: 'liftbridge_transactions_overdue{instance="b"}', values: 0 0}
+    alert_rule_test:
+      - alertname: LiftbridgeTransactionHangs
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: A transaction has not ended after its time-out, and holds readers back.
+              description: 2 transactions that a coordinates are overdue.
+              runbook_url: docs/alerts.md#liftbridgetransactionhangs
+
   - name: replicas are offline on one server and damaged on another
     interval: 1m
     input_series:

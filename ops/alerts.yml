@@ -66,6 +66,14 @@ groups:
           description: "{{ $value }} replicas on {{ $labels.instance }} are offline or damaged."
           runbook_url: docs/alerts.md#liftbridgestoragefault
 
+      - alert: LiftbridgeTransactionHangs
+        expr: liftbridge_transactions_overdue > 0
+        labels: {severity: page}
+        annotations:
+          summary: A transaction has not ended after its time-out, and holds readers back.
+          description: "{{ $value }} transactions that {{ $labels.instance }} coordinates are overdue."
+          runbook_url: docs/alerts.md#liftbridgetransactionhangs
+
       # Codes such as `not_found` are mistakes of a client, so they do not count.
       - alert: LiftbridgePublishFails
         expr: >-

@@ -73,94 +73,60 @@ async fn receive(file: &File, mut messages: Streaming<v1::LinkMessage>) -> Resul
     Ok(v1::LinkEnd {})
 }
 
-#[tonic::async_trait]
-impl Peer for Receiver {
-    type LinkStream = Answers<v1::LinkEnd>;
-    type PublishStream = Answers<v1::ForwardedOutcome>;
+/// Serves the link, and refuses the listed calls.
+macro_rules! service {
+    ($($rpc:ident($request:ident) -> $answer:ident;)*) => {
+        #[tonic::async_trait]
+        impl Peer for Receiver {
+            type LinkStream = Answers<v1::LinkEnd>;
+            type PublishStream = Answers<v1::ForwardedOutcome>;
 
-    async fn link(&self, request: Request<Streaming<v1::LinkMessage>>) -> Result<Response<Self::LinkStream>, Status> {
-        let file = Arc::clone(&self.0);
-        let received = async move { receive(&file, request.into_inner()).await };
-        Ok(Response::new(stream::once(received).boxed()))
-    }
+            async fn link(
+                &self,
+                request: Request<Streaming<v1::LinkMessage>>,
+            ) -> Result<Response<Self::LinkStream>, Status> {
+                let file = Arc::clone(&self.0);
+                let received = async move { receive(&file, request.into_inner()).await };
+                Ok(Response::new(stream::once(received).boxed()))
+            }
 
-    async fn join(&self, _: Request<v1::JoinRequest>) -> Result<Response<v1::JoinAnswer>, Status> {
-        not_served()
-    }
+            async fn publish(
+                &self,
+                _: Request<Streaming<v1::ForwardedPublish>>,
+            ) -> Result<Response<Self::PublishStream>, Status> {
+                not_served()
+            }
 
-    async fn heartbeat(&self, _: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatAnswer>, Status> {
-        not_served()
-    }
+            $(async fn $rpc(&self, _: Request<v1::$request>) -> Result<Response<v1::$answer>, Status> {
+                not_served()
+            })*
+        }
+    };
+}
 
-    async fn propose(&self, _: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeAnswer>, Status> {
-        not_served()
-    }
-
-    async fn log_end(&self, _: Request<v1::LogEndRequest>) -> Result<Response<v1::LogEndAnswer>, Status> {
-        not_served()
-    }
-
-    async fn correct_position(
-        &self,
-        _: Request<v1::CorrectPositionRequest>,
-    ) -> Result<Response<v1::CorrectPositionAnswer>, Status> {
-        not_served()
-    }
-
-    async fn set_cursor(&self, _: Request<v1::ForwardedSetCursor>) -> Result<Response<v1::SetCursorAnswer>, Status> {
-        not_served()
-    }
-
-    async fn fetch_cursor(
-        &self,
-        _: Request<v1::ForwardedFetchCursor>,
-    ) -> Result<Response<v1::FetchCursorAnswer>, Status> {
-        not_served()
-    }
-
-    async fn fetch(&self, _: Request<v1::FetchRequest>) -> Result<Response<v1::FetchAnswer>, Status> {
-        not_served()
-    }
-
-    async fn fetch_access_standing(
-        &self,
-        _: Request<v1::AccessStandingRequest>,
-    ) -> Result<Response<v1::AccessStanding>, Status> {
-        not_served()
-    }
-
-    async fn fetch_committed(&self, _: Request<v1::CommittedRequest>) -> Result<Response<v1::CommittedAnswer>, Status> {
-        not_served()
-    }
-
-    async fn fetch_group_streams(
-        &self,
-        _: Request<v1::GroupStreamsRequest>,
-    ) -> Result<Response<v1::GroupStreamsAnswer>, Status> {
-        not_served()
-    }
-
-    async fn change_kafka_offsets(
-        &self,
-        _: Request<v1::KafkaOffsetChanges>,
-    ) -> Result<Response<v1::KafkaOffsetChangesAnswer>, Status> {
-        not_served()
-    }
-
-    async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ServerReport>, Status> {
-        not_served()
-    }
-
-    async fn tell_unread(&self, _: Request<v1::UnreadPartitions>) -> Result<Response<v1::UnreadAnswer>, Status> {
-        not_served()
-    }
-
-    async fn publish(
-        &self,
-        _: Request<Streaming<v1::ForwardedPublish>>,
-    ) -> Result<Response<Self::PublishStream>, Status> {
-        not_served()
-    }
+service! {
+    join(JoinRequest) -> JoinAnswer;
+    heartbeat(HeartbeatRequest) -> HeartbeatAnswer;
+    propose(ProposeRequest) -> ProposeAnswer;
+    log_end(LogEndRequest) -> LogEndAnswer;
+    correct_position(CorrectPositionRequest) -> CorrectPositionAnswer;
+    set_cursor(ForwardedSetCursor) -> SetCursorAnswer;
+    fetch_cursor(ForwardedFetchCursor) -> FetchCursorAnswer;
+    fetch(FetchRequest) -> FetchAnswer;
+    tell_unread(UnreadPartitions) -> UnreadAnswer;
+    fetch_access_standing(AccessStandingRequest) -> AccessStanding;
+    report(ReportRequest) -> ServerReport;
+    fetch_committed(CommittedRequest) -> CommittedAnswer;
+    fetch_group_streams(GroupStreamsRequest) -> GroupStreamsAnswer;
+    change_kafka_offsets(KafkaOffsetChanges) -> KafkaOffsetChangesAnswer;
+    open_name(OpenNameRequest) -> OpenNameAnswer;
+    join_transaction(JoinTransactionRequest) -> JoinTransactionAnswer;
+    end_transaction(ForwardedEndTransaction) -> EndTransactionAnswer;
+    fetch_transaction_standing(TransactionStandingRequest) -> TransactionStandingAnswer;
+    list_names(ListNamesRequest) -> ListNamesAnswer;
+    change_name(ChangeNameRequest) -> ChangeNameAnswer;
+    prepare(PrepareRequest) -> PrepareAnswer;
+    write_markers(WriteMarkersRequest) -> WriteMarkersAnswer;
 }
 
 fn not_served<T>() -> Result<Response<T>, Status> {

@@ -81,6 +81,8 @@ pub const OUT_OF_SEQUENCE: &str = "out-of-sequence";
 pub const FENCED: &str = "fenced";
 /// A [`REASON`] of an `Append` call: the partition knows no message of the producer.
 pub const UNKNOWN_PRODUCER: &str = "unknown-producer";
+/// A [`REASON`] of an `Append` or `SetCursor` call: the transaction has ended, has timed out, or was aborted.
+pub const TRANSACTION_OVER: &str = "transaction-over";
 /// A [`REASON`] of an `Append` or `PublishBatch` call: some messages are duplicates, but the batch repeats no
 /// stored one.
 pub const PARTLY_STORED: &str = "partly-stored";

@@ -154,8 +154,21 @@ const LAYERS: &[Layer] = &[
         never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-transactions",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-partition",
+            "liftbridge-keeper",
+            "liftbridge-kafka-codec",
+        ]),
+        never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-keeper",
             "liftbridge-groups",
             "liftbridge-types",
@@ -171,6 +184,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-gate",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-pool",
             "liftbridge-types",
             "liftbridge-auth",
@@ -196,6 +210,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-groups",
             "liftbridge-pool",
             "liftbridge-gate",
@@ -238,6 +253,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-peer",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-auth",
             "liftbridge-broker",
             "liftbridge-listener",
@@ -251,6 +267,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-http",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-auth",
             "liftbridge-broker",
             "liftbridge-diagnostics",
@@ -266,6 +283,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-access-wire",
             "liftbridge-auth",
             "liftbridge-broker",
@@ -295,6 +313,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server",
         may_use: MayUse::Only(&[
+            "liftbridge-transactions",
             "liftbridge-audit",
             "liftbridge-auth",
             "liftbridge-broker",

@@ -28,6 +28,7 @@ mod roles;
 mod servers;
 mod streams;
 mod subscribe;
+mod transactions;
 mod users;
 
 use clap::Subcommand;
@@ -63,6 +64,9 @@ pub(crate) enum Command {
     /// List the names of producers, give them to another user, or free them.
     #[command(subcommand)]
     Producers(producers::ProducersCommand),
+    /// List transactions, abort one that holds readers back, or delete its name.
+    #[command(subcommand)]
+    Transactions(transactions::TransactionsCommand),
     /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
@@ -132,6 +136,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,
         Command::Partitions(command) => partitions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,

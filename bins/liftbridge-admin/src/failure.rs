@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use liftbridge_client::{
     CallError, ChangeStreamError, Code, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
     MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
-    RemoveMemberError, RouteError, SubscribeError, TrimError,
+    RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
 };
 use liftbridge_log_tools::ToolError;
 use thiserror::Error;
@@ -86,6 +86,14 @@ pub(crate) enum Failure {
     Subscribe(#[from] SubscribeError),
     #[error(transparent)]
     Cursor(#[from] CursorError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    #[error("there is no transactional name `{name}`")]
+    NoTransactionalName { name: String },
+    #[error("the input is stored whole or not at all: `liftbridge-admin transactions describe {name}` says which")]
+    CommitUnknown { name: String },
+    #[error("interrupted")]
+    Interrupted,
     #[error("no such cursor: `{cursor}` in {partition}")]
     NoSuchCursor { cursor: String, partition: PartitionName },
     #[error("the cluster does not publish activity events")]

@@ -11,6 +11,7 @@ mod confirmation;
 mod connection;
 mod credentials;
 mod failure;
+mod isolation;
 mod message_columns;
 mod message_view;
 mod output;

@@ -16,6 +16,7 @@ mod prefer_leader;
 mod producer_names;
 mod report;
 mod storage_troubles;
+mod transactions;
 mod trim_partition;
 
 pub use administration::{
@@ -30,3 +31,4 @@ pub use operations::{
 };
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
+pub use transactions::HoldingTransaction;

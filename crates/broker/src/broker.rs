@@ -56,6 +56,8 @@ rooms! {
     cursors: CursorCalls;
     /// What members of consumer groups ask of a broker.
     groups: GroupCalls;
+    /// Opens transactional names, and ends transactions.
+    transactions: TransactionCalls;
     /// What only the Kafka listener asks of a broker.
     kafka: KafkaCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.

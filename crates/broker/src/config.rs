@@ -86,6 +86,8 @@ pub struct BrokerConfig {
     pub cursors: CursorsConfig,
     /// The limits and times of Kafka's groups.
     pub kafka_groups: liftbridge_groups::kafka::GroupRules,
+    /// The limits of transactions.
+    pub transactions: liftbridge_transactions::Rules,
     /// How cluster events are published as activity; `None` = they are not.
     pub activity: Option<ActivityConfig>,
     /// Which streams have metrics of their own (`metrics.streams`).
@@ -128,6 +130,7 @@ impl BrokerConfig {
             producers: ProducerLimits::default(),
             cursors: CursorsConfig::default(),
             kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
+            transactions: liftbridge_transactions::Rules::default(),
             activity: None,
             stream_metrics: StreamMetrics::default(),
             cluster: ClusterConfig::default(),

@@ -84,7 +84,7 @@ impl PeerInbox for Inbox {
     fn answer(&self, call: Call) -> BoxFuture<'_, Option<Answer>> {
         Box::pin(async move {
             let broker = Broker::of(self.node.upgrade()?);
-            let (node, cursors) = (&broker.node, broker.cursors());
+            let (node, cursors, transactions) = (&broker.node, broker.cursors(), broker.transactions());
             Some(match call {
                 Call::Propose(call) => Answer::Propose(propose(node, call.command).await),
                 Call::Heartbeat(beat) => {
@@ -106,6 +106,14 @@ impl PeerInbox for Inbox {
                 Call::Committed(it) => Answer::Committed(node.led_committed(it.0)),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
                 Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),
+                Call::OpenName(it) => Answer::OpenName(transactions.open_here(it).await),
+                Call::JoinTransaction(it) => Answer::JoinTransaction(transactions.join_here(it).await),
+                Call::EndTransaction(it) => Answer::EndTransaction(transactions.end_here(it).await),
+                Call::TransactionStanding(it) => Answer::TransactionStanding(transactions.standing_here(it).await),
+                Call::ListNames(it) => Answer::ListNames(transactions.list_here(it).await),
+                Call::ChangeName(it) => Answer::ChangeName(transactions.change_here(it).await),
+                Call::Prepare(it) => Answer::Prepare(transactions.prepare_here(it).await),
+                Call::WriteMarkers(it) => Answer::WriteMarkers(transactions.write_markers_here(it).await),
             })
         })
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use liftbridge_groups::cursors::Cursors;
 use liftbridge_groups::kafka::{GroupRules, Groups};
 use liftbridge_keeper::{Keeper, SharedTables};
+use liftbridge_transactions::Coordinator;
 
 use crate::config::BrokerConfig;
 
@@ -14,14 +15,17 @@ use crate::config::BrokerConfig;
 pub(crate) struct Keepers {
     pub(crate) cursors: Keeper<Cursors>,
     pub(crate) kafka_groups: Keeper<Groups>,
+    pub(crate) transactions: Keeper<Coordinator>,
 }
 
 impl Keepers {
     pub(crate) fn new(config: &BrokerConfig, tables: &Arc<SharedTables>) -> Self {
         let rules = GroupRules { record_bytes_max: config.message_bytes_max, ..config.kafka_groups.clone() };
+        let limits = config.transactions.for_records_of(config.message_bytes_max);
         Self {
             cursors: Keeper::new(tables, |partition, _| Cursors::new(partition)),
             kafka_groups: Keeper::new(tables, move |_, now| Groups::new(rules.clone(), now)),
+            transactions: Keeper::new(tables, move |_, now| Coordinator::new(limits, now)),
         }
     }
 }

@@ -16,6 +16,7 @@
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `publish` | from a publish request to the partitions that store it |
 //! | `own_streams` | what the servers write to their own streams |
+//! | `transactions` | the way to their coordinators, votes, markers, and the repair of those that hang |
 //! | `read` | subscriptions, single reads, consumer groups, cursors |
 //! | `kafka` | what only the Kafka listener asks for: addresses, and the way to its groups |
 //! | `follow` | carries out what was committed to the metadata log, and keeps the session with the controller |
@@ -58,15 +59,16 @@ mod start;
 mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod transactions;
 
 pub use access::ChangeAccessError;
 pub use access_follower::{AccessFollower, AccessStanding};
 pub use admin::{
     ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower, ExplainedLog,
-    ExplainedReplica, FinalizeUpgrade, KeysReport, MemberDescription, MemberRegistration, MemberState, Obstacle,
-    OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove,
-    ReplicaStorage, Reported, SetMaintenance, StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
-    UpgradeState,
+    ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription, MemberRegistration,
+    MemberState, Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble, ReleaseNames,
+    RemoveMember, ReplicaMove, ReplicaStorage, Reported, SetMaintenance, StorageTroubles, TroubledPage,
+    TroubledPartition, TroubledReplica, UpgradeState,
 };
 pub use archive::{
     ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,
@@ -76,7 +78,7 @@ pub use archive_access::ArchiveConfig;
 pub use audience::{AckInbox, Announced, Audience, InboxAcks};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, OwnStreamCalls,
-    PublishCalls, ReadCalls, StreamCalls,
+    PublishCalls, ReadCalls, StreamCalls, TransactionCalls,
 };
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
@@ -104,7 +106,7 @@ pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier, Delivery, Duplicate,
-    ErrorClass, ErrorKind, EventTimes, GoOn, KafkaRefusal, LeaseChange, MetadataUnavailable, NoMajority,
+    ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MetadataUnavailable, NoMajority,
     PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits, ProducersQuery, ProducersReport,
     Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches, ReadFailure, Refusals, ReplyQueue,
     ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
@@ -134,8 +136,8 @@ pub use start::{Start, check_data_directory};
 pub use liftbridge_commitlog::{EncodedBatch, EncodedBatchError, Record};
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
-    BrokerLife, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex, PARTITIONS_PER_STREAM_MAX, Rejection,
-    RemoveBroker, SESSION_TIMEOUT_MAX,
+    BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex,
+    PARTITIONS_PER_STREAM_MAX, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX, TRANSACTIONS_LEVEL,
 };
 // Streams as the cluster has agreed on them.
 pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream as AgreedStream};

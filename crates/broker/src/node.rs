@@ -83,7 +83,7 @@ impl Node {
             let status = replica.status();
             // A new leader may not know the high watermark yet.
             let is_known = status.state == RunState::Paused || status.state == RunState::Open && replica.is_certain();
-            is_known.then_some((key, status.log_start..replica.readable_end()))
+            is_known.then_some((key, status.log_start..status.visible_end()))
         };
         partitions.into_iter().filter_map(range).collect()
     }

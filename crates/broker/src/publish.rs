@@ -9,6 +9,7 @@ mod burst;
 mod bursts;
 mod entrance;
 mod forwarding;
+mod joining;
 mod late_relay;
 mod listeners;
 mod producer_ids;
@@ -23,7 +24,9 @@ mod subject_reply;
 
 pub use batch_publisher::{BatchPublisher, PublishedBatch};
 pub(crate) use burst::Burst;
+pub(crate) use joining::producer_of;
 pub use listeners::{Listener, ListenerPublisher, Listeners};
+pub(crate) use producer_ids::new_unnamed_id;
 pub use producers::DescribedProducers;
 pub(crate) use producers::PRODUCER_NAMES;
 pub use publisher::{Publisher, Waiting};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use liftbridge_groups::members::GroupReader;
-use liftbridge_partition::{EventTimes, Publish, StartPosition, StopPosition};
+use liftbridge_partition::{EventTimes, Isolation, Publish, StartPosition, StopPosition};
 use liftbridge_types::{
     AckPolicy, BrokerId, Message, Offset, PartitionId, SettingOverrides, StreamName, StreamSetting, Subject, Timestamp,
 };
@@ -258,6 +258,8 @@ pub struct Subscribe {
     pub start: StartPosition,
     /// The last message to deliver.
     pub stop: StopPosition,
+    /// Which messages of transactions to deliver.
+    pub isolation: Isolation,
     /// Whether to deliver from the newest message to the oldest.
     pub reverse: bool,
     /// Whether a paused partition is resumed first.
@@ -294,10 +296,12 @@ pub struct PartitionDescription {
     pub replicas: Vec<BrokerId>,
     /// The replicas that have every committed record.
     pub isr: Vec<BrokerId>,
-    /// The high watermark; `None` if this broker keeps no replica.
-    pub high_watermark: Option<Offset>,
-    /// The log end; `None` if this broker keeps no replica.
-    pub log_end: Option<Offset>,
+    /// The end of the newest message that readers get. The three ends are `None` if this broker keeps no replica.
+    pub visible_end: Option<Offset>,
+    /// The same with the messages that only wait for their replicas.
+    pub newest_end: Option<Offset>,
+    /// The first offset of the oldest open transaction, or else the high watermark.
+    pub decided_end: Option<Offset>,
     /// Whether it is paused.
     pub paused: bool,
     /// Whether it refuses publishes.

@@ -19,7 +19,7 @@ pub(crate) use address::Address;
 pub(crate) use batch_support::BatchSupport;
 pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
-    OperationsClient, ProducersClient, Service,
+    OperationsClient, ProducersClient, Service, TransactionsClient,
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;
@@ -83,7 +83,8 @@ pub struct PartitionInfo {
     pub isr: Vec<String>,
     /// The end of the committed messages: the offset after the newest message that subscribers get.
     pub high_watermark: Offset,
-    /// The end of the log: the offset that the next message gets.
+    /// The end of the log: the offset that the next message gets. Markers of transactions and messages that subscribers
+    /// do not get may lie behind it.
     pub log_end: Offset,
     /// Whether it is paused until the next publish.
     pub paused: bool,

@@ -18,7 +18,8 @@
 //!
 //! A consumer commits only messages that are processed. A message counts as processed when the application asks for
 //! the next one or closes the consumer. So each message is processed at least once. It is processed again when a
-//! member ends without committing and another member takes over its partition.
+//! member ends without committing and another member takes over its partition. For exactly once, see
+//! [`TransactionalProducer`](crate::TransactionalProducer).
 
 mod membership;
 mod options;
@@ -145,6 +146,7 @@ impl Consumer {
     /// partitions. It then returns [`ConsumerError::Join`] after each refused heartbeat.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ConsumerError> {
         self.finish_current();
+        self.maybe_go_back();
         loop {
             if let Some(event) = self.follow_assignment().await? {
                 return Ok(event);
@@ -199,7 +201,7 @@ impl Consumer {
     async fn commit_all(&mut self) -> Result<(), ConsumerError> {
         self.end_commit().await;
         let committed = self.readers.begin_commit(&self.readers.keys(), Patience::Full).ended().await;
-        self.readers.finish_commit(committed)
+        self.readers.finish_commit(committed).map(|()| self.on_all_committed())
     }
 
     /// Waits for the end of the automatic commit. Positions that it could not store are part of the next commit.

@@ -206,6 +206,7 @@ pub(crate) fn subscribe_request(subscribe: &Subscribe) -> wire::SubscribeRequest
         read_isr_replica: subscribe.read_isr_replica,
         resume: subscribe.resume,
         reverse: subscribe.reverse,
+        isolation: subscribe.isolation.into(),
         consumer: subscribe.group.clone(),
         ..wire::SubscribeRequest::default()
     };

@@ -2,12 +2,12 @@
 //! cursor.
 
 use liftbridge_proto::api as wire;
-use liftbridge_types::{Offset, PartitionId};
+use liftbridge_types::{Offset, PartitionId, Stamp};
 
 use crate::client::Client;
 use crate::cluster::ApiClient;
 use crate::convert;
-use crate::error::CursorError;
+use crate::error::{CursorError, final_if_over};
 use crate::publish::partition_of_key;
 use crate::retry::Patience;
 
@@ -24,6 +24,8 @@ pub(crate) struct CursorPosition {
     pub(crate) stream_id: u64,
     /// Whether this resets the position of a consumer group without members. It may then also move back.
     pub(crate) reset: bool,
+    /// With it, the position counts only if the transaction with this stamp commits.
+    pub(crate) transaction: Option<Stamp>,
 }
 
 impl CursorPosition {
@@ -99,7 +101,7 @@ impl Client {
             |mut client: ApiClient, request| async move { client.fetch_cursor(request).await },
         );
         let wire::FetchCursorResponse { offset, stream_id } = call.await?;
-        Ok(CursorPosition { offset, stream_id, reset: false })
+        Ok(CursorPosition { stream_id, ..CursorPosition::of(offset) })
     }
 
     /// Stores the position of a cursor. Does nothing if the position belongs to a deleted stream of the same name.
@@ -109,19 +111,21 @@ impl Client {
         &self,
         cursor: &str,
         (stream, partition): (&str, PartitionId),
-        CursorPosition { offset, stream_id, reset }: CursorPosition,
+        CursorPosition { offset, stream_id, reset, transaction }: CursorPosition,
         consumer: Option<wire::Consumer>,
         patience: Patience,
     ) -> Result<(), CursorError> {
         let (cursor_id, stream) = (cursor.to_owned(), stream.to_owned());
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
         let partition = partition.to_wire();
-        let request = wire::SetCursorRequest { stream, partition, cursor_id, offset, stream_id, reset, consumer };
+        let producer = transaction.map(|stamp| wire::ProducerStamp { transactional: true, ..convert::stamp(stamp) });
+        let request =
+            wire::SetCursorRequest { stream, partition, cursor_id, offset, stream_id, reset, consumer, producer };
         let call = self.router().call_leader(
             (CURSORS, kept_in),
             patience,
             request,
-            |mut client: ApiClient, request| async move { client.set_cursor(request).await },
+            |mut client: ApiClient, request| async move { client.set_cursor(request).await.map_err(final_if_over) },
         );
         call.await?;
         Ok(())

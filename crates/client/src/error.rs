@@ -11,6 +11,7 @@ mod publish;
 mod reason;
 mod streams;
 mod subscribe;
+mod transaction;
 mod trim;
 
 pub use admin::{ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError};
@@ -25,4 +26,6 @@ pub use reason::Reason;
 pub(crate) use reason::{completed, is_in_doubt, may_be_stored, names_archived_offsets};
 pub use streams::{ChangeStreamError, CreateStreamError, PartitionInfoError, RouteError};
 pub use subscribe::SubscribeError;
+pub(crate) use transaction::final_if_over;
+pub use transaction::{AbortCause, TransactionError};
 pub use trim::TrimError;

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use liftbridge_proto::api::Consumer;
 use liftbridge_proto::v1 as wire;
-use liftbridge_types::{Offset, PartitionId, cursor_of_group};
+use liftbridge_types::{Offset, PartitionId, Stamp, cursor_of_group};
 use tonic::Code;
 
 use crate::client::Client;
@@ -219,7 +219,7 @@ impl Client {
         partition: PartitionId,
         next: Offset,
     ) -> Result<(), CursorError> {
-        let place = CursorPosition { offset: last_before(next), stream_id: 0, reset: true };
+        let place = CursorPosition { reset: true, ..CursorPosition::of(last_before(next)) };
         self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, Patience::Full).await
     }
 
@@ -232,9 +232,10 @@ impl Client {
         partition: (&str, PartitionId),
         next: Offset,
         stream_id: u64,
+        transaction: Option<Stamp>,
         patience: Patience,
     ) -> Result<(), CursorError> {
-        let place = CursorPosition { offset: last_before(next), stream_id, reset: false };
+        let place = CursorPosition { offset: last_before(next), stream_id, reset: false, transaction };
         self.place_cursor(&cursor_of_group(&member.group_id), partition, place, Some(member), patience).await
     }
 

@@ -19,7 +19,7 @@
 //!
 //! Without a choice of partition, a message goes to partition 0, even if it has a key. [`Outgoing::by_key`]
 //! distributes messages by their keys. To share streams with other programs, and to continue where the last one
-//! stopped, see [`Consumer`].
+//! stopped, see [`Consumer`]. To write to several partitions at once, see [`TransactionalProducer`].
 //!
 //! # What the client does for you
 //! * **Routing.** Subscriptions, metadata requests about a partition and publishes go to the partition's leader.
@@ -65,6 +65,7 @@ mod retry;
 mod spans;
 mod streams;
 mod subscribe;
+mod transactions;
 mod trim;
 
 #[cfg(test)]
@@ -86,9 +87,9 @@ pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, Stream
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
-    CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError, ElectLeaderError,
-    ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
-    RemoveMemberError, RouteError, SubscribeError, TrimError,
+    AbortCause, CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError,
+    ElectLeaderError, ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError,
+    PublishError, Reason, RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
 pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
@@ -114,4 +115,7 @@ pub use replicas::{ReplicaChange, ReplicaMove};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
 pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};
 pub use tonic::Code;
+pub use transactions::{
+    Committed, Transaction, TransactionInfo, TransactionState, TransactionalBuilder, TransactionalProducer,
+};
 pub use trim::TrimPoint;

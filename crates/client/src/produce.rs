@@ -11,6 +11,8 @@ mod line;
 mod memory;
 mod options;
 mod record;
+mod sender;
+mod transaction_lines;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,10 +21,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use liftbridge_types::PartitionId;
 
 pub use ack::{PendingAck, Stored};
-pub(crate) use append_call::{AppendCall, Appended, IDLE_TIME_MAX, Unanswered};
+pub(crate) use append_call::{AppendCall, Appended, Unanswered};
 pub use options::StreamProducerBuilder;
 pub use record::Record;
-pub(crate) use record::SERVERS_HEADERS;
+pub(crate) use record::stored_headers_of;
+pub(crate) use sender::{BatchSource, BatchTry, Broken, Sender};
+pub(crate) use transaction_lines::TransactionLines;
 
 use crate::client::Client;
 use crate::error::PublishError;

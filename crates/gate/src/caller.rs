@@ -236,10 +236,7 @@ impl Caller {
         }
         let observed = if self.is_checked(standing) { self.check_rights(standing, request)? } else { None };
         let audit = self.gate().audit().filter(|audit| audit.records(Class::Data));
-        Ok(Tally {
-            passed: audit.map(|audit| audit.counter(&self.0.actor, need.action.name(), need.resource)),
-            observed,
-        })
+        Ok(Tally { passed: audit.map(|audit| audit.counter(&self.0.actor, request.call(), need.resource)), observed })
     }
 
     fn check_rights(

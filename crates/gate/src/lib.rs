@@ -34,6 +34,7 @@ mod standing;
 mod subject_ways;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod upkeep;
 mod visitor;
 

@@ -38,6 +38,11 @@ pub trait Governed {
     /// The right that the request is named after.
     fn need(&self) -> Need<'_>;
 
+    /// Its name in the audit log.
+    fn call(&self) -> &'static str {
+        self.need().action.name()
+    }
+
     /// All rights that it needs. A Casbin file asks for those that the Go server has checked.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
         std::iter::once(self.need())

@@ -1,12 +1,27 @@
-//! Kafka's classic groups. [`Groups`] is the machine for one partition of `__kafka_groups`. Its requests and codes are
+//! Kafka's groups. [`Groups`] is the machine for one partition of `__kafka_groups`. Its requests and codes are
 //! those of Kafka's protocol, which defines every case by them.
+//!
+//! | part | files |
+//! |---|---|
+//! | classic groups, whose leader assigns | `joining`, `syncing` |
+//! | the type `consumer`, where the coordinator assigns | `consumer`, `consumers`, `heartbeats`, `reconciling` |
+//! | a change from one to the other | `converting`, `mixed` |
+//! | the offsets of both | `offsets`, `pending_offsets`, `fencing` |
 
 #![allow(missing_docs, reason = "fields and requests have the names that Kafka's protocol gives them")]
 
+mod consumer;
+mod consumers;
+mod converting;
+mod fencing;
 mod group;
+mod heartbeats;
 mod joining;
+mod mixed;
 mod offsets;
 mod operators;
+mod pending_offsets;
+mod reconciling;
 mod record;
 mod room;
 mod rules;
@@ -15,12 +30,16 @@ mod syncing;
 #[cfg(test)]
 mod tests;
 
+pub use consumer::{Catalog, Consumer, Partition};
+pub use consumers::Consumers;
+pub use fencing::Committer;
 pub use group::{Deferred, Group, Joiner, Member, Phase};
-pub use offsets::{KeptOffset, METADATA_BYTES_MAX};
+pub use heartbeats::{Beat, Heard};
+pub use offsets::METADATA_BYTES_MAX;
 pub use operators::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,
     MoveKafkaGroup, partition_of_kafka_group,
 };
-pub use record::Committed;
+pub use record::{Committed, KeptOffset, Profile, Protocol, Topic};
 pub use rules::GroupRules;
-pub use state::{Committer, Groups};
+pub use state::Groups;

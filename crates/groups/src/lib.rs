@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`cursors`] | the machine for `__cursors`: cursors, and the positions of Liftbridge's groups |
 //! | [`members`] | which members of Liftbridge's groups are alive; who reads what is agreed in the metadata |
-//! | [`kafka`] | the machine for `__kafka_groups`: members and offsets of Kafka's classic groups |
+//! | [`kafka`] | the machine for `__kafka_groups`: members and offsets of Kafka's groups |
 //! | [`view`] | members and positions of either kind, for operators and for measuring the lag |
 //!
 //! The two protocols and their stored forms are separate, because their clients rely on each.
@@ -12,4 +12,7 @@
 pub mod cursors;
 pub mod kafka;
 pub mod members;
+mod pending;
 pub mod view;
+
+pub use pending::{KeepsPositions, Transaction};

@@ -28,7 +28,8 @@ const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "typ
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
 const JSON: &[&str] = &["split", "items", "as"];
 const RAW: &[&str] = &["lines"];
-const READ: &[&str] = &["partition", "from", "limit", "wait", "values", "last_event_id", "credit", "access_token"];
+const READ: &[&str] =
+    &["partition", "from", "limit", "wait", "values", "isolation", "last_event_id", "credit", "access_token"];
 
 /// What a route does.
 #[derive(Clone, Copy, Debug)]

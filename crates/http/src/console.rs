@@ -13,6 +13,7 @@ mod groups;
 mod messages;
 mod session;
 mod streams;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ const FILES: &[(&str, &str)] = files![
     "message.js",
     "groups.js",
     "cluster.js",
+    "transactions.js",
     "access.js",
     "publish.js"
 ];
@@ -134,6 +136,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "value" => return messages::download(&call).await,
                 "groups" => groups::list(&call).await?,
                 "group" => groups::describe(&call).await?,
+                "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,
                 "decision" => access::decision(&call)?,
                 _ => return Err(call::unknown()),

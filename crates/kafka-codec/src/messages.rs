@@ -1,9 +1,13 @@
 //! The requests and their responses. Names, order and versions of the fields are those of the message schemas of Apache
-//! Kafka 4.4 (copyright The Apache Software Foundation, Apache License 2.0). Tagged fields are skipped.
+//! Kafka 4.4 (copyright The Apache Software Foundation, Apache License 2.0). Most tagged fields are skipped.
 
+pub mod add_offsets_to_txn;
+pub mod add_partitions_to_txn;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod api_versions;
+pub mod consumer_group_describe;
+pub mod consumer_group_heartbeat;
 pub mod create_acls;
 pub mod create_partitions;
 pub mod create_topics;
@@ -16,7 +20,10 @@ pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_groups;
 pub mod describe_log_dirs;
+pub mod describe_producers;
+pub mod describe_transactions;
 pub mod elect_leaders;
+pub mod end_txn;
 pub mod fetch;
 pub mod find_coordinator;
 pub mod heartbeat;
@@ -28,6 +35,7 @@ pub mod list_config_resources;
 pub mod list_groups;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
+pub mod list_transactions;
 pub mod metadata;
 pub mod offset_commit;
 pub mod offset_delete;
@@ -37,13 +45,13 @@ pub mod produce;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;
+pub mod txn_offset_commit;
 
 use crate::api::apis;
 
 // Key, name, versions, and the first flexible version. The ranges are Kafka's, because clients choose features by them.
-// `Produce` ends at 11: from 12 on it promises transactions.
 apis! {
-    produce: 0 "Produce", 3..=11, Some(9);
+    produce: 0 "Produce", 3..=13, Some(9);
     fetch: 1 "Fetch", 4..=18, Some(12);
     list_offsets: 2 "ListOffsets", 1..=11, Some(6);
     metadata: 3 "Metadata", 0..=13, Some(9);
@@ -63,6 +71,10 @@ apis! {
     delete_records: 21 "DeleteRecords", 0..=2, Some(2);
     init_producer_id: 22 "InitProducerId", 0..=5, Some(2);
     offset_for_leader_epoch: 23 "OffsetForLeaderEpoch", 2..=4, Some(4);
+    add_partitions_to_txn: 24 "AddPartitionsToTxn", 0..=3, Some(3);
+    add_offsets_to_txn: 25 "AddOffsetsToTxn", 0..=4, Some(3);
+    end_txn: 26 "EndTxn", 0..=5, Some(3);
+    txn_offset_commit: 28 "TxnOffsetCommit", 0..=6, Some(3);
     describe_acls: 29 "DescribeAcls", 1..=3, Some(2);
     create_acls: 30 "CreateAcls", 1..=3, Some(2);
     delete_acls: 31 "DeleteAcls", 1..=3, Some(2);
@@ -78,5 +90,10 @@ apis! {
     list_partition_reassignments: 46 "ListPartitionReassignments", 0..=0, Some(0);
     offset_delete: 47 "OffsetDelete", 0..=0, None;
     describe_cluster: 60 "DescribeCluster", 0..=2, Some(0);
+    describe_producers: 61 "DescribeProducers", 0..=0, Some(0);
+    describe_transactions: 65 "DescribeTransactions", 0..=0, Some(0);
+    list_transactions: 66 "ListTransactions", 0..=2, Some(0);
+    consumer_group_heartbeat: 68 "ConsumerGroupHeartbeat", 0..=1, Some(0);
+    consumer_group_describe: 69 "ConsumerGroupDescribe", 0..=1, Some(0);
     list_config_resources: 74 "ListConfigResources", 0..=1, Some(0);
 }

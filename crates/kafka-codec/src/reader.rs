@@ -59,9 +59,22 @@ impl Reader {
     /// # Errors
     /// When they are malformed.
     pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
+        self.read_tagged_fields(&mut |_, _| Ok(()))
+    }
+
+    /// Calls `read` with the tag and the value of each tagged field.
+    ///
+    /// # Errors
+    /// When they are malformed.
+    pub fn read_tagged_fields(
+        &mut self,
+        read: &mut dyn FnMut(usize, &mut Self) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
         for _ in 0..if self.form.is_flexible { self.varint()? } else { 0 } {
-            let (_tag, length) = (self.varint()?, self.varint()?);
-            self.take(length)?;
+            let (tag, length) = (self.varint()?, self.varint()?);
+            let mut value = Self { rest: self.take(length)?, ..*self };
+            read(tag, &mut value)?;
+            self.elements_left = value.elements_left;
         }
         Ok(())
     }

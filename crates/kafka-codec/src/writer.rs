@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::field::Field;
 use crate::form::Form;
 use crate::reader::TEXT_BYTES_MAX;
 
@@ -29,9 +30,24 @@ impl Writer {
 
     /// Ends a struct.
     pub fn put_no_tagged_fields(&mut self) {
+        self.put_tagged_fields(&[]);
+    }
+
+    /// Ends a struct with the fields that are set. [`Self::tagged`] encodes them, and their tags must rise.
+    pub fn put_tagged_fields(&mut self, fields: &[Option<Vec<u8>>]) {
         if self.form.is_flexible {
-            self.open.push(0);
+            self.put_varint(fields.iter().flatten().count());
+            fields.iter().flatten().for_each(|field| self.put(field));
         }
+    }
+
+    /// The bytes of a tagged field of this message.
+    pub fn tagged(&self, tag: usize, value: &impl Field) -> Vec<u8> {
+        let (mut field, value) = (Self::new(self.form), value.encode(self.form));
+        field.put_varint(tag);
+        field.put_varint(value.len());
+        field.put(&value);
+        field.open
     }
 
     pub(crate) fn put(&mut self, bytes: &[u8]) {
@@ -50,7 +66,10 @@ impl Writer {
         if !self.form.is_flexible {
             return self.put(&length.map_or(-1, |length| i32::try_from(length).unwrap_or(i32::MAX)).to_be_bytes());
         }
-        let mut rest = length.map_or(0, |length| length + 1);
+        self.put_varint(length.map_or(0, |length| length + 1));
+    }
+
+    fn put_varint(&mut self, mut rest: usize) {
         while rest >= 0x80 {
             self.open.push(rest.to_le_bytes()[0] | 0x80);
             rest >>= 7;

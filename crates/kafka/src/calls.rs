@@ -4,6 +4,7 @@ mod acl_mapping;
 mod acls;
 mod api_versions;
 mod configs;
+mod consumer_groups;
 mod create_topics;
 mod fetch;
 mod group_admin;
@@ -13,9 +14,12 @@ mod list_offsets;
 mod metadata;
 mod produce;
 mod produce_effort;
+mod produce_targets;
 mod replicas;
 mod sequences;
 mod topic_admin;
+mod transaction_admin;
+mod transactions;
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -63,7 +67,9 @@ const FETCH: i16 = m::fetch::Request::API.key;
 const API_VERSIONS: i16 = m::api_versions::Request::API.key;
 const SASL_HANDSHAKE: i16 = m::sasl_handshake::Request::API.key;
 const SASL_AUTHENTICATE: i16 = m::sasl_authenticate::Request::API.key;
+const END_TXN: i16 = m::end_txn::Request::API.key;
 const JOIN_GROUP: i16 = m::join_group::Request::API.key;
+const CONSUMER_HEARTBEAT: i16 = m::consumer_group_heartbeat::Request::API.key;
 const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
 
 pub(crate) fn is_produce(frame: &[u8]) -> bool {
@@ -110,11 +116,12 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
     let unknown = || Closing::new("request", format!("the request with the key {} is not supported", header.key));
     let (position, api) = APIS.iter().enumerate().find(|(_, api)| api.key == header.key).ok_or_else(unknown)?;
     session.context.metrics.count_request(position);
-    if !api.versions.contains(&header.version) {
+    let versions = session.offer.versions(api).ok_or_else(unknown)?;
+    if !versions.contains(&header.version) {
         if header.key == API_VERSIONS {
             return Ok(api_versions::refuse_version(header).into());
         }
-        let (name, first, last) = (api.name, api.versions.start(), api.versions.end());
+        let (name, first, last) = (api.name, versions.start(), versions.end());
         let text = format!("`{name}` has version {}, and only {first} to {last} are supported", header.version);
         return Err(Closing::new("request", text + ": configure the client for Kafka 2.1 or later"));
     }
@@ -126,7 +133,7 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
             Reply::Now(header.response::<m::fetch::Request>(&response), batches)
         }
         API_VERSIONS => {
-            let response = api_versions::api_versions(&session.context, &body(&header, reader)?, version);
+            let response = api_versions::api_versions(session, &body(&header, reader)?, version);
             header.response::<m::api_versions::Request>(&response).into()
         }
         SASL_HANDSHAKE => header
@@ -141,7 +148,7 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
                 .into()
         }
         JOIN_GROUP => {
-            let named = (session.client_id.clone(), format!("/{}", session.peer.ip().to_canonical()));
+            let named = client_id_and_host(session);
             let (client, request) = (counted(session).await?, body::<m::join_group::Request>(&header, reader)?);
             let refused = client.caller.until_refused(&Need::on(Action::JoinConsumerGroup, &request.group_id));
             // A join without the right gets its code at once. One that loses the right gets it on its next connection.
@@ -152,8 +159,20 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
             };
             header.response::<m::join_group::Request>(&response).into()
         }
+        // Readers wait for the end of a transaction, so it does not count for the quota.
+        END_TXN => answer_plain(session.client().await?, &header, reader).await?.into(),
+        CONSUMER_HEARTBEAT => {
+            let (named, client) = (client_id_and_host(session), counted(session).await?);
+            let response = Box::pin(consumer_groups::heartbeat(client, body(&header, reader)?, version, named)).await;
+            header.response::<m::consumer_group_heartbeat::Request>(&response).into()
+        }
         _ => answer_plain(counted(session).await?, &header, reader).await?.into(),
     })
+}
+
+/// How the description of a group names a member's client.
+fn client_id_and_host(session: &Session) -> (String, String) {
+    (session.client_id.clone(), format!("/{}", session.peer.ip().to_canonical()))
 }
 
 /// The client, after counting its request for its quota.
@@ -181,13 +200,21 @@ async fn answer_plain(client: &Client, header: &RequestHeader, reader: Undecoded
         metadata => metadata::metadata,
         list_offsets => list_offsets::list_offsets,
         offset_for_leader_epoch => list_offsets::offset_for_leader_epoch,
-        init_producer_id => produce::init_producer_id,
+        init_producer_id => transactions::init_producer_id,
+        add_partitions_to_txn => transactions::add_partitions,
+        add_offsets_to_txn => transactions::add_offsets,
+        end_txn => transactions::end,
+        describe_producers => transaction_admin::describe_producers,
+        describe_transactions => transaction_admin::describe,
+        list_transactions => transaction_admin::list,
         find_coordinator => group_members::find_coordinator,
         sync_group => group_members::sync,
         leave_group => group_members::leave,
+        txn_offset_commit => group_offsets::commit_in_transaction,
         offset_fetch => group_offsets::fetch,
         offset_delete => group_offsets::delete,
         describe_groups => group_admin::describe,
+        consumer_group_describe => consumer_groups::describe,
         list_groups => group_admin::list,
         delete_groups => group_admin::delete,
         describe_cluster => metadata::describe_cluster,

@@ -57,16 +57,20 @@ async fn read_requests(
 ) -> Result<(), Closing> {
     let context = std::sync::Arc::clone(&session.context);
     let mut stopping = pin!(context.stopping.cancelled());
+    let mut outdated = pin!(session.offer.until_outdated(&context.broker));
     let mut requests = Requests::default();
     loop {
         let next = async {
             session.wait_for_quotas().await;
             requests.next(&mut source, session).await
         };
-        let Some((frame, mut claim)) = (tokio::select! { biased; () = &mut stopping => None, next = next => next? })
-        else {
-            return Ok(());
+        let next = tokio::select! {
+            biased;
+            () = &mut stopping => None,
+            () = &mut outdated => return Err(Closing::new("upgrade", "the cluster offers newer requests now")),
+            next = next => next?,
         };
+        let Some((frame, mut claim)) = next else { return Ok(()) };
         let (may_wait_long, is_batch) = (calls::may_wait_long(&frame), calls::is_produce(&frame));
         let gone = async {
             if !may_wait_long || source.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()) {

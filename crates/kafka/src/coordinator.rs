@@ -29,6 +29,12 @@ impl Context {
         self.until_stop(async { self.broker.kafka().groups_with(id).await?.deferred(change).await }).await
     }
 
+    /// Reads a state that may not be durable yet. It must not reach a client.
+    pub(crate) async fn peek_at_groups<T>(&self, id: &str, look: impl FnOnce(&Groups) -> T) -> Result<T, ErrorCode> {
+        self.until_stop(async { Ok(self.broker.kafka().groups_with(id).await?.apply(|groups| look(groups)).await?.0) })
+            .await
+    }
+
     /// Calls `visit` with every group that this server coordinates.
     pub(crate) async fn visit_groups(&self, mut visit: impl FnMut(&Group)) -> Result<(), ErrorCode> {
         for partition in self.broker.kafka().led_group_partitions() {

@@ -15,6 +15,7 @@ use liftbridge_commitlog::RecordFault;
 use liftbridge_commitlog::kafka::KafkaBatchError;
 use liftbridge_gate::{Refusal, RefusalKind};
 use liftbridge_kafka_codec::ErrorCode as Code;
+use liftbridge_transactions::TransactionError;
 
 /// A code with a text for people. Not every response has a field for the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,18 @@ impl Failure {
     /// The outcome of a change of a stream, as [`liftbridge_gate::Caller::change`] returns it.
     pub(crate) fn of_change<T, E: Into<Self>>(changed: Result<Result<T, E>, Refusal>) -> Result<T, Self> {
         changed.map_err(|refusal| Self::refused(Kind::Stream, &refusal))?.map_err(Into::into)
+    }
+
+    /// Refuses batches or offsets in a transaction. `try_again` is the request's code for a state that passes.
+    pub(crate) fn of_transactional_write(error: TransactionError, try_again: Code) -> Self {
+        let failure = Self::from(error);
+        let code = match failure.code {
+            // The client aborts, and learns from the coordinator whether it is fenced.
+            Code::PRODUCER_FENCED => Code::INVALID_PRODUCER_EPOCH,
+            Code::CONCURRENT_TRANSACTIONS | Code::COORDINATOR_NOT_AVAILABLE => try_again,
+            code => code,
+        };
+        Self { code, ..failure }
     }
 
     /// The two fields of a response.
@@ -89,11 +102,6 @@ macro_rules! failures {
 }
 
 failures! {
-    PublishError {
-        PartlyStored => OUT_OF_ORDER_SEQUENCE_NUMBER,
-        EpochNotGiven | EpochAhead => INVALID_PRODUCER_EPOCH,
-        NotCommitted => NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-    }
     CreateStreamError {
         NoPartitions | TooManyPartitions => INVALID_PARTITIONS,
         NoReplicas | TooManyReplicas => INVALID_REPLICATION_FACTOR,
@@ -101,12 +109,46 @@ failures! {
     }
     ChangeStreamError { NoMasterKey | Level | Minimum => INVALID_CONFIG, }
     AddPartitionsError { Count => INVALID_PARTITIONS, }
-    TrimError { Lookup => NOT_LEADER_OR_FOLLOWER, NotCommitted => OFFSET_OUT_OF_RANGE, }
+    TrimError {
+        Lookup => NOT_LEADER_OR_FOLLOWER, NotCommitted => OFFSET_OUT_OF_RANGE, NotDecided => OFFSET_OUT_OF_RANGE,
+    }
     MoveReplicasError { NoServer | NamedTwice | Minimum | Refused => INVALID_REPLICA_ASSIGNMENT, }
     PreferLeaderError { NoReplica => PREFERRED_LEADER_NOT_AVAILABLE, }
     ElectLeaderError {
         HasLeader => ELECTION_NOT_NEEDED,
         NoReplica | NotHeardOf | NoLiveReplica => ELIGIBLE_LEADERS_NOT_AVAILABLE,
+    }
+}
+
+impl From<PublishError> for Failure {
+    fn from(error: PublishError) -> Self {
+        let code = match error {
+            PublishError::Transaction(error) => return Self::of_transactional_write(error, Code::NOT_ENOUGH_REPLICAS),
+            PublishError::PartlyStored => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            PublishError::EpochNotGiven | PublishError::EpochAhead => Code::INVALID_PRODUCER_EPOCH,
+            PublishError::NotCommitted => Code::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+            _ => error.metadata().map_or_else(|| of_class(error.class()), of_metadata),
+        };
+        Self::new(code, error)
+    }
+}
+
+/// The codes of a transaction's coordinator. For a write, see [`Failure::of_transactional_write`].
+impl From<TransactionError> for Failure {
+    fn from(error: TransactionError) -> Self {
+        use TransactionError as E;
+        let code = match error {
+            E::LevelNotReached | E::BadName => Code::INVALID_REQUEST,
+            E::StreamTaken | E::Unsupported | E::TooManyPartitions | E::Full => Code::POLICY_VIOLATION,
+            E::BadTimeout => Code::INVALID_TRANSACTION_TIMEOUT,
+            E::OfAnother => Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            E::UnknownName | E::UnknownProducer => Code::INVALID_PRODUCER_ID_MAPPING,
+            E::Fenced | E::Over => Code::PRODUCER_FENCED,
+            E::NothingOpen | E::NotAdded | E::StillOpen => Code::INVALID_TXN_STATE,
+            E::Ending | E::NotJoined => Code::CONCURRENT_TRANSACTIONS,
+            E::Unavailable => Code::COORDINATOR_NOT_AVAILABLE,
+        };
+        Self::new(code, error)
     }
 }
 

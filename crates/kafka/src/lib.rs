@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `listener`, `connection` | sockets, TLS, frames, the order of responses |
 //! | `session` | one client: its login and its quotas |
+//! | `offer` | the requests and versions of each feature level |
 //! | `calls` | one file for each family of requests |
 //! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `topic_configs` | between Kafka's topic configs and the settings of streams |
@@ -19,6 +20,7 @@ mod coordinator;
 mod failure;
 mod listener;
 mod metrics;
+mod offer;
 mod requests;
 mod session;
 mod topic_configs;

@@ -17,6 +17,7 @@ use tracing::warn;
 use crate::calls::Sequences;
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::offer::Offer;
 use crate::topics::{Nodes, topic_name};
 use sasl::Sasl;
 
@@ -67,6 +68,7 @@ pub(crate) struct Client {
 pub(crate) struct Session {
     pub(crate) context: Arc<Context>,
     pub(crate) visitor: Visitor,
+    pub(crate) offer: Offer,
     listener: usize,
     pub(crate) peer: SocketAddr,
     /// The name in the client's last request.
@@ -80,7 +82,8 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(context: Arc<Context>, visitor: Visitor, listener: usize, peer: SocketAddr) -> Self {
         let (client_id, sasl) = Default::default();
-        Self { context, visitor, listener, peer, client_id, sasl, client: None, closing: None }
+        let offer = Offer::of(&context.broker);
+        Self { context, visitor, offer, listener, peer, client_id, sasl, client: None, closing: None }
     }
 
     /// Whether the client has not shown yet that it may do anything.

@@ -64,6 +64,8 @@ pub enum KeeperError {
 struct Running<M: Machine> {
     shard: Arc<Shard<M>>,
     task: AbortOnDropHandle<()>,
+    /// See [`Keeper::run_beside`].
+    beside: Option<AbortOnDropHandle<()>>,
 }
 
 type Shards<M> = Mutex<BTreeMap<PartitionId, Running<M>>>;
@@ -101,20 +103,42 @@ impl<M: Machine> Keeper<M> {
         let (former, next, make) = (shards.remove(&partition), Arc::clone(&shard), Arc::clone(&self.make));
         let task = tokio::spawn(async move {
             // Its records may be on their way, and this machine must not miss them.
-            if let Some(Running { shard, task }) = former {
+            if let Some(Running { shard, task, .. }) = former {
                 shard.wake();
                 let _ = task.await;
             }
             next.run(|now| make(partition, now)).await;
         });
-        shards.insert(partition, Running { shard: Arc::clone(&shard), task: AbortOnDropHandle::new(task) });
+        shards
+            .insert(partition, Running { shard: Arc::clone(&shard), task: AbortOnDropHandle::new(task), beside: None });
         shard
+    }
+
+    /// Starts the task that carries out what a machine has decided, unless it runs. It ends with its machine.
+    pub fn run_beside<F>(&self, partition: PartitionId, shard: &Arc<Shard<M>>, task: impl FnOnce() -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(running) = self.shards.lock().get_mut(&partition).filter(|it| Arc::ptr_eq(&it.shard, shard))
+            && running.beside.as_ref().is_none_or(|task| task.is_finished())
+        {
+            running.beside = Some(AbortOnDropHandle::new(tokio::spawn(task())));
+        }
+    }
+
+    /// Looks at each loaded machine. What it has may not be committed yet.
+    pub fn look<T>(&self, look: impl Fn(&M) -> T) -> BTreeMap<PartitionId, T> {
+        look_at(&self.shards, look)
     }
 }
 
 fn table_uses<M: Machine>(shards: &Shards<M>) -> Vec<TableUse> {
-    let shards = Vec::from_iter(shards.lock().values().map(|running| Arc::clone(&running.shard)));
-    shards.iter().filter_map(|shard| shard.table_use()).collect()
+    look_at(shards, M::table_use).into_values().collect()
+}
+
+fn look_at<M: Machine, T>(shards: &Shards<M>, look: impl Fn(&M) -> T) -> BTreeMap<PartitionId, T> {
+    let shards = Vec::from_iter(shards.lock().iter().map(|(id, running)| (*id, Arc::clone(&running.shard))));
+    shards.iter().filter_map(|(id, shard)| Some((*id, shard.look(&look)?))).collect()
 }
 
 impl<M: Machine> Debug for Keeper<M> {

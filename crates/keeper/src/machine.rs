@@ -27,6 +27,8 @@ pub trait Machine: Debug + Send + 'static {
     /// Whether it gets the records after [`Self::begin`], too: its own ones, and those that others have published.
     /// That costs a read for each write.
     const FOLLOWS_LOG: bool;
+    /// Whether it stays unloaded while it lacks damaged records that another replica may have.
+    const NEEDS_ALL_RECORDS: bool = false;
 
     /// Takes in a committed record. It gets the records in the order of the log.
     ///

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::kafka_time;
+use liftbridge_partition::Isolation;
 use liftbridge_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
@@ -16,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::keeper::{KeeperError, LedLog};
 use crate::machine::{Machine, Millis, Refused, Ticket};
-use crate::shared_tables::{SharedTables, TableUse};
+use crate::shared_tables::SharedTables;
 
 /// How long a request waits for its records to be committed.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
@@ -180,7 +181,7 @@ impl<M: Machine> Shard<M> {
 
     /// The offset before which a loaded machine must have all records.
     fn end_to_follow(&self) -> Offset {
-        if M::FOLLOWS_LOG { self.log.replica().readable_end() } else { Offset::ZERO }
+        if M::FOLLOWS_LOG { self.log.replica().readable_end(Isolation::ReadCommitted) } else { Offset::ZERO }
     }
 
     async fn until_followed(&self, end: Offset) -> Result<(), KeeperError> {
@@ -207,8 +208,8 @@ impl<M: Machine> Shard<M> {
     }
 
     /// `None` while the machine is not loaded.
-    pub(crate) fn table_use(&self) -> Option<TableUse> {
-        self.loaded.lock().as_ref().map(|loaded| loaded.machine.table_use())
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&M) -> T) -> Option<T> {
+        self.loaded.lock().as_ref().map(|loaded| look(&loaded.machine))
     }
 
     /// Makes its task look for work, and whether the leadership has ended.

@@ -24,6 +24,7 @@ mod search;
 mod stats;
 #[cfg(test)]
 mod testing;
+mod transactions;
 mod undisturbed;
 mod verify;
 mod walk;
@@ -37,5 +38,6 @@ pub use progress::Progress;
 pub use repair::{LostRange, Repair, plan_repair, repair};
 pub use search::LogSearch;
 pub use stats::{Contents, Stats, count};
+pub use transactions::{TransactionCounts, Uncommitted};
 pub use verify::{DamagedRange, Verdict, verify};
 pub use walk::Walk;

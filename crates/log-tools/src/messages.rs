@@ -6,13 +6,14 @@ mod tests;
 use std::ops::Range;
 use std::path::Path;
 
-use liftbridge_commitlog::{ForwardReader, LogError, LogView, ReadError, Record, TimeLookupError};
+use liftbridge_commitlog::{Batch, BatchOutcome, ForwardReader, LogError, LogView, ReadError, Record, TimeLookupError};
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::error::ToolError;
 use crate::keys::KeySources;
 use crate::moment::Moment;
 use crate::opening::rehearse;
+use crate::transactions::Uncommitted;
 
 /// The bytes of batches that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
@@ -35,6 +36,8 @@ pub struct Selection {
     pub to: Option<Point>,
     /// Whether to include records that only mark the deletion of a key.
     pub has_remains: bool,
+    /// Whether to include the messages of open and aborted transactions.
+    pub has_uncommitted: bool,
 }
 
 /// A log as it was at one moment.
@@ -71,7 +74,7 @@ impl<'a> OpenedLog<'a> {
             Some(Point::Time(time)) => behind(view, time, end, now)?,
         };
         let (reader, offsets) = (view.reader(start), start..stop.max(start));
-        Ok(Messages { log: self, reader, offsets, has_remains: selection.has_remains, read: Vec::new() })
+        Ok(Messages { log: self, reader, offsets, selection, left_out: Uncommitted::default(), read: Vec::new() })
     }
 }
 
@@ -101,7 +104,8 @@ pub struct Messages<'a> {
     log: OpenedLog<'a>,
     reader: ForwardReader,
     offsets: Range<Offset>,
-    has_remains: bool,
+    selection: Selection,
+    left_out: Uncommitted,
     /// The records that were read but not returned yet. The next one is last.
     read: Vec<Record>,
 }
@@ -124,12 +128,7 @@ impl Messages<'_> {
             match self.reader.read(self.offsets.end, READ_BYTES) {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => {
-                    let records = batches.iter().flat_map(|batch| batch.records()).map_while(Result::ok);
-                    // After a restart, the reader finds some records again that were already returned.
-                    let offsets = from..self.offsets.end;
-                    let is_shown = |record: &Record| self.has_remains || !record.is_remains();
-                    let is_wanted = |record: &Record| offsets.contains(&record.offset) && is_shown(record);
-                    self.read = records.filter(is_wanted).collect();
+                    batches.iter().for_each(|batch| self.take(batch, from));
                     self.read.reverse();
                 }
                 Err(ReadError::Damaged { file, .. } | ReadError::Storage(LogError { file, .. }))
@@ -143,5 +142,23 @@ impl Messages<'_> {
             }
         }
         Ok(self.read.pop())
+    }
+
+    /// The messages that were left out so far. Unlike a subscription, the reading goes on behind an open transaction.
+    pub fn left_out(&self) -> Uncommitted {
+        self.left_out
+    }
+
+    /// Takes the records from `from` on. After a restart, the reader finds some again that were already returned.
+    fn take(&mut self, batch: &Batch, from: Offset) {
+        let (Selection { has_remains, has_uncommitted, .. }, offsets) = (self.selection, from..self.offsets.end);
+        let is_wanted = |record: &Record| offsets.contains(&record.offset) && (has_remains || !record.is_remains());
+        let records = batch.records().map_while(Result::ok).filter(is_wanted);
+        let outcome = self.log.view.outcome_of(batch);
+        if outcome == BatchOutcome::Committed || has_uncommitted {
+            self.read.extend(records);
+        } else {
+            self.left_out.add(outcome, records.count() as u64);
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
 use liftbridge_commitlog::scan::ScanItem;
-use liftbridge_commitlog::{Batch, HEADER_BYTES, master_keys_in_use};
+use liftbridge_commitlog::{Batch, BatchRole, HEADER_BYTES, LogView, master_keys_in_use};
 use liftbridge_types::Timestamp;
 use serde::Serialize;
 
@@ -13,6 +13,7 @@ use crate::error::ToolError;
 use crate::keys::KeySources;
 use crate::opening::{rehearse, storage};
 use crate::progress::Progress;
+use crate::transactions::TransactionCounts;
 use crate::walk::Walk;
 
 /// The most different keys that are counted in a partition; each takes 8 bytes of memory. With more keys, their
@@ -59,6 +60,9 @@ pub struct Contents {
     pub codecs: BTreeMap<String, u64>,
     /// Number of files by the master key that decrypts them.
     pub master_keys: BTreeMap<String, usize>,
+    /// `None` if no batch belongs to a transaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<TransactionCounts>,
 }
 
 /// Reads all batches of the log in `directory`.
@@ -78,8 +82,8 @@ pub fn count(directory: &Path, keys: &KeySources, progress: &dyn Fn(Progress)) -
     progress(Progress::Total(contents.stored_bytes));
     let stats = Stats { contents, ..Stats::default() };
     let mut count = Count { stats, keys: Some(HashSet::new()), hasher: RandomState::new() };
-    count.stats.damaged_ranges = Walk::new(directory, keys, offsets.start).run::<ToolError>(|_, item| {
-        progress(Progress::Read(count.add(item)));
+    count.stats.damaged_ranges = Walk::new(directory, keys, offsets.start).run::<ToolError>(|_, item, view| {
+        progress(Progress::Read(count.add(item, view)));
         Ok(())
     })?;
     count.stats.contents.keys = count.keys.map(|keys| keys.len());
@@ -97,21 +101,27 @@ struct Count {
 
 impl Count {
     /// Returns the size of the item in bytes.
-    fn add(&mut self, item: &ScanItem) -> u64 {
+    fn add(&mut self, item: &ScanItem, view: &LogView) -> u64 {
         match item {
             ScanItem::Damaged { bytes, .. } => {
                 self.stats.damaged_bytes += bytes;
                 *bytes
             }
             ScanItem::Batch { batch, .. } => {
-                self.add_batch(batch);
+                self.add_batch(batch, view);
                 u64::from(batch.header().bytes)
             }
         }
     }
 
-    fn add_batch(&mut self, batch: &Batch) {
+    fn add_batch(&mut self, batch: &Batch, view: &LogView) {
         let (header, contents) = (batch.header(), &mut self.stats.contents);
+        if batch.role() != BatchRole::Plain {
+            let counts = contents.transactions.get_or_insert_default();
+            counts.commit_markers += u64::from(batch.role() == BatchRole::Commit);
+            counts.abort_markers += u64::from(batch.role() == BatchRole::Abort);
+            counts.uncommitted.add(view.outcome_of(batch), header.record_count.into());
+        }
         contents.batches += 1;
         contents.messages += u64::from(header.record_count);
         *contents.codecs.entry(batch.codec().to_string()).or_default() += 1;

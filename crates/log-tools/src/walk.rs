@@ -6,7 +6,7 @@ mod tests;
 use std::path::Path;
 
 use liftbridge_commitlog::scan::{LogFile, ScanItem};
-use liftbridge_commitlog::{Damage, RecoveryReport, Rehearsal};
+use liftbridge_commitlog::{Damage, LogView, RecoveryReport, Rehearsal};
 use liftbridge_types::Offset;
 
 use crate::error::ToolError;
@@ -32,11 +32,11 @@ impl<'a> Walk<'a> {
         Self { directory, keys, from, next: from, damaged_count: 0, damaged: Damage::default() }
     }
 
-    /// Calls `visit` for each batch and damaged range, with the name of its file. Returns the number of ranges that
-    /// are damaged or in no file any more.
+    /// Calls `visit` for each batch and damaged range, with the name of its file and a view that knows the outcomes of
+    /// transactions. Returns the number of ranges that are damaged or in no file any more.
     pub fn run<E: From<ToolError>>(
         mut self,
-        mut visit: impl FnMut(&str, &ScanItem) -> Result<(), E>,
+        mut visit: impl FnMut(&str, &ScanItem, &LogView) -> Result<(), E>,
     ) -> Result<usize, E> {
         loop {
             let moment = Moment::now(self.directory)?;
@@ -64,9 +64,9 @@ impl<'a> Walk<'a> {
         &mut self,
         moment: &Moment<'_>,
         rehearsal: &Rehearsal,
-        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), E>,
+        visit: &mut impl FnMut(&str, &ScanItem, &LogView) -> Result<(), E>,
     ) -> Result<bool, E> {
-        let files = rehearsal.files();
+        let (files, view) = (rehearsal.files(), rehearsal.view());
         for (number, file) in files.iter().enumerate() {
             let file_end = files.get(number + 1).map(|next| next.base);
             if file_end.is_some_and(|end| end <= self.next) {
@@ -74,7 +74,7 @@ impl<'a> Walk<'a> {
             }
             let mut is_going_on = Ok(true);
             let scanned = rehearsal.scan(file, |item| {
-                is_going_on = self.meet(moment, file, file_end, &item, visit);
+                is_going_on = self.meet(moment, file, file_end, &item, &view, visit);
                 matches!(is_going_on, Ok(true))
             });
             if !is_going_on? || (scanned.is_err() && moment.has_changed(&file.name)?) {
@@ -92,7 +92,8 @@ impl<'a> Walk<'a> {
         file: &LogFile,
         file_end: Option<Offset>,
         item: &ScanItem,
-        visit: &mut impl FnMut(&str, &ScanItem) -> Result<(), E>,
+        view: &LogView,
+        visit: &mut impl FnMut(&str, &ScanItem, &LogView) -> Result<(), E>,
     ) -> Result<bool, E> {
         let (first, end) = match item {
             ScanItem::Batch { batch, .. } => (batch.header().base_offset, Some(batch.header().end_offset())),
@@ -108,7 +109,7 @@ impl<'a> Walk<'a> {
             self.damaged_count += 1;
             self.damaged.add(first..end.unwrap_or(Offset::MAX));
         }
-        visit(&file.name, item)?;
+        visit(&file.name, item, view)?;
         self.next = self.next.max(end.unwrap_or(self.next));
         Ok(true)
     }

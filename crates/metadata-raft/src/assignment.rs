@@ -18,11 +18,17 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use liftbridge_types::{ConsumerId, PartitionId, StreamName};
 
-/// The reader of each partition. Streams without a reader are not included.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Assignment {
+/// The reader of each partition. Streams without a reader are not included. `M` names a member, and `S` a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assignment<M = ConsumerId, S = StreamName> {
     /// The readers of each stream, indexed by partition number.
-    readers: BTreeMap<StreamName, Vec<ConsumerId>>,
+    readers: BTreeMap<S, Vec<M>>,
+}
+
+impl<M, S> Default for Assignment<M, S> {
+    fn default() -> Self {
+        Self { readers: BTreeMap::new() }
+    }
 }
 
 impl Assignment {
@@ -44,25 +50,27 @@ impl Assignment {
     pub fn stream_names(&self) -> impl Iterator<Item = &StreamName> {
         self.readers.keys()
     }
+}
 
+impl<M, S: Ord> Assignment<M, S> {
     /// Every stream that is read, by name, with the reader of each of its partitions.
-    pub(crate) fn streams(&self) -> impl ExactSizeIterator<Item = (&StreamName, &[ConsumerId])> {
+    pub fn streams(&self) -> impl ExactSizeIterator<Item = (&S, &[M])> {
         self.readers.iter().map(|(stream, readers)| (stream, &**readers))
     }
 
     /// Sets the readers of a stream's partitions.
-    pub(crate) fn insert(&mut self, stream: StreamName, readers: Vec<ConsumerId>) {
+    pub fn insert(&mut self, stream: S, readers: Vec<M>) {
         self.readers.insert(stream, readers);
     }
 }
 
 /// Assigns every partition of the streams that `members` read. A partition count of 0 means that the stream does not
 /// exist.
-pub(crate) fn assign<'a>(
-    members: impl IntoIterator<Item = (&'a ConsumerId, &'a BTreeSet<StreamName>)>,
-    partition_count: impl Fn(&StreamName) -> u32,
-    so_far: &Assignment,
-) -> Assignment {
+pub fn assign<'a, M: Ord + Clone + 'a, S: Ord + Clone + 'a>(
+    members: impl IntoIterator<Item = (&'a M, &'a BTreeSet<S>)>,
+    partition_count: impl Fn(&S) -> u32,
+    so_far: &Assignment<M, S>,
+) -> Assignment<M, S> {
     let mut balance = Balance::new(members, partition_count);
     let orphans = balance.keep(so_far);
     balance.give_out(&orphans);
@@ -74,22 +82,22 @@ pub(crate) fn assign<'a>(
 ///
 /// Invariant: members and streams refer to each other by their positions in these two lists. The lists never change
 /// their length.
-struct Balance<'a> {
+struct Balance<'a, M, S> {
     /// Sorted by id.
-    members: Vec<Reader<'a>>,
+    members: Vec<Reader<'a, M>>,
     /// Sorted by name.
-    streams: Vec<Shared<'a>>,
+    streams: Vec<Shared<'a, S>>,
 }
 
-struct Reader<'a> {
-    id: &'a ConsumerId,
+struct Reader<'a, M> {
+    id: &'a M,
     streams: Vec<usize>,
     /// How many partitions it has, over all streams.
     load: usize,
 }
 
-struct Shared<'a> {
-    name: &'a StreamName,
+struct Shared<'a, S> {
+    name: &'a S,
     partition_count: u32,
     members: Vec<usize>,
     /// The partitions of each member that has any. The partition a member got last is the first to be given away.
@@ -104,26 +112,23 @@ struct Transfer {
     to: usize,
 }
 
-impl<'a> Balance<'a> {
-    fn new(
-        members: impl IntoIterator<Item = (&'a ConsumerId, &'a BTreeSet<StreamName>)>,
-        partition_count: impl Fn(&StreamName) -> u32,
-    ) -> Self {
+impl<'a, M: Ord + Clone, S: Ord + Clone> Balance<'a, M, S> {
+    fn new(members: impl IntoIterator<Item = (&'a M, &'a BTreeSet<S>)>, partition_count: impl Fn(&S) -> u32) -> Self {
         let mut subscriptions: Vec<_> = members.into_iter().collect();
         subscriptions.sort_unstable_by_key(|(id, _)| *id);
-        let mut read_by: BTreeMap<&StreamName, Vec<usize>> = BTreeMap::new();
+        let mut read_by: BTreeMap<&S, Vec<usize>> = BTreeMap::new();
         for (member, (_, streams)) in subscriptions.iter().enumerate() {
             for stream in *streams {
                 read_by.entry(stream).or_default().push(member);
             }
         }
-        let mut members: Vec<Reader> =
-            subscriptions.iter().map(|(id, _)| Reader { id, streams: Vec::new(), load: 0 }).collect();
+        let mut members: Vec<Reader<M>> =
+            subscriptions.iter().map(|&(id, _)| Reader { id, streams: Vec::new(), load: 0 }).collect();
         let streams = read_by.into_iter().map(|(name, readers)| {
             let partition_count = partition_count(name);
             Shared { name, partition_count, members: readers, held: BTreeMap::new() }
         });
-        let streams: Vec<Shared> = streams.filter(|stream| stream.partition_count > 0).collect();
+        let streams: Vec<Shared<S>> = streams.filter(|stream| stream.partition_count > 0).collect();
         for (position, stream) in streams.iter().enumerate() {
             for member in &stream.members {
                 members[*member].streams.push(position);
@@ -134,8 +139,8 @@ impl<'a> Balance<'a> {
 
     /// Leaves every partition with its reader if that member still reads the stream. Returns the other partitions, by
     /// stream.
-    fn keep(&mut self, so_far: &Assignment) -> Vec<Vec<u32>> {
-        let positions: BTreeMap<&ConsumerId, usize> =
+    fn keep(&mut self, so_far: &Assignment<M, S>) -> Vec<Vec<u32>> {
+        let positions: BTreeMap<&M, usize> =
             self.members.iter().enumerate().map(|(position, member)| (member.id, position)).collect();
         let mut orphans = Vec::with_capacity(self.streams.len());
         for stream in &mut self.streams {
@@ -249,10 +254,10 @@ impl<'a> Balance<'a> {
         Err(reached)
     }
 
-    fn into_assignment(self) -> Assignment {
+    fn into_assignment(self) -> Assignment<M, S> {
         let mut assignment = Assignment::default();
         for stream in self.streams {
-            let mut readers: Vec<(u32, &ConsumerId)> = Vec::new();
+            let mut readers: Vec<(u32, &M)> = Vec::new();
             for (member, partitions) in stream.held {
                 let id = self.members[member].id;
                 readers.extend(partitions.into_iter().map(|partition| (partition, id)));

@@ -9,7 +9,7 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, OWNERS_LEVEL};
+use crate::command::{CONSUMER_GROUPS_LEVEL, Command};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -22,7 +22,8 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Produc
 /// idempotent producers, message ids and atomic batches. Level 7 allows Kafka's protocol and adding partitions.
 /// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
 /// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
-pub const FEATURE_LEVEL: u32 = OWNERS_LEVEL;
+/// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`.
+pub const FEATURE_LEVEL: u32 = CONSUMER_GROUPS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;

@@ -38,6 +38,12 @@ pub const ACCESS_LEVEL: u32 = 5;
 /// The feature level from which producers belong to their users, and each user has a share of the shared tables.
 pub const OWNERS_LEVEL: u32 = 10;
 
+/// The feature level from which logs may have transactions.
+pub const TRANSACTIONS_LEVEL: u32 = 11;
+
+/// The feature level from which Kafka's groups may have the type `consumer` (KIP-848).
+pub const CONSUMER_GROUPS_LEVEL: u32 = 12;
+
 /// The most partitions one stream may have.
 pub const PARTITIONS_PER_STREAM_MAX: u32 = 10_000;
 

@@ -45,7 +45,7 @@ mod stream_counts;
 mod test_commands;
 
 pub use admission::{Admitted, Join, JoinRefusal};
-pub use assignment::Assignment;
+pub use assignment::{Assignment, assign};
 pub use call_reply::{CallReply, JoinAnswer, Unanswered};
 pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWriter};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
@@ -53,12 +53,12 @@ pub use cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVE
 pub use codec::DecodeError;
 pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
-    ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, ChangeInSync, ChosenNames, Command,
-    CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay,
-    JoinGroup, KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL,
-    OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream,
-    PreferLeader, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream,
-    SetMaintenance, SetReadonly, SetReplicaCount, TrimPartition,
+    ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, CONSUMER_GROUPS_LEVEL, ChangeInSync,
+    ChosenNames, Command, CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade,
+    GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
+    OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
+    PartitionName, PauseStream, PreferLeader, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount,
+    ReportCoordinator, ResumeStream, SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

@@ -6,6 +6,7 @@ use liftbridge_commitlog::{CommitLog, LogError, LogKeys, Storage};
 use liftbridge_replication::{Assignment, FollowerEffect, Message};
 use liftbridge_types::{BrokerId, StreamId};
 use metrics::Histogram;
+use parking_lot::Mutex;
 
 use crate::files::{LogKey, place_of};
 use crate::links::PartitionMessage;
@@ -14,6 +15,7 @@ use crate::requests::PartitionRoute;
 use crate::server_resources::ServerResources;
 use crate::state::PublishedState;
 use crate::traffic::PartitionTraffic;
+use crate::transactions::Joins;
 
 /// What all parts of one partition use. It knows neither the partition's state nor its turns.
 #[derive(Debug)]
@@ -27,6 +29,7 @@ pub(crate) struct PartitionContext {
     /// This broker.
     pub(crate) broker_id: BrokerId,
     pub(crate) published_state: PublishedState,
+    pub(crate) joins: Mutex<Joins>,
     pub(crate) traffic: PartitionTraffic,
     /// Time from append to commit. Measured since this broker first led the partition.
     pub(crate) commit_lag: OnceLock<Histogram>,

@@ -2,6 +2,7 @@
 
 mod class;
 mod publish;
+mod transaction;
 
 use liftbridge_types::{BrokerId, Offset, PartitionId};
 use thiserror::Error;
@@ -10,6 +11,7 @@ use crate::classes;
 
 pub use class::{Classified, ErrorClass, ErrorKind};
 pub use publish::{AckRefusal, PublishError};
+pub use transaction::TransactionError;
 
 /// Nothing can be decided: this server cannot reach a majority of the voters.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

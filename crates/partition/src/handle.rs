@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use liftbridge_commitlog::{KeyFileError, LogView};
+use liftbridge_commitlog::{KeyFileError, LogView, OpenTransaction};
 use liftbridge_replication::{Assignment, Explanation};
-use liftbridge_types::{BrokerIncarnation, Offset, StreamSettings};
+use liftbridge_types::{BrokerIncarnation, Offset, ProducerId, StreamSettings};
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use crate::errors::PublishError;
@@ -17,6 +18,7 @@ use crate::producers::{ProducersQuery, ProducersReport};
 use crate::requests::{PartitionRoute, Publish};
 use crate::state::{PartitionStatus, PublishedState, RunState};
 use crate::traffic::PartitionTraffic;
+use crate::transactions::{Joins, Marker};
 use crate::turn::{Command, Event, PeerEvent};
 use crate::write::{AdmissionPermit, PartitionTracer, Proposal, PublishBatch, PublishReply, StreamPolicy, Terms};
 
@@ -95,6 +97,26 @@ impl Partition {
         permit: AdmissionPermit,
     ) -> Handover {
         self.hand_over(self.terms().propose_batch(batch, reply, permit))
+    }
+
+    /// Accepts the end of a transaction. `reply` is answered when the marker is committed. Never blocks.
+    pub fn publish_marker(self: &Arc<Self>, marker: Marker, reply: PublishReply) -> Handover {
+        self.hand_over([Proposal::of_marker(marker, reply, self.context.server.clock.elapsed())])
+    }
+
+    /// The transactions that it has joined as the leader. Its turns wait while the result is held.
+    pub fn joins(&self) -> MutexGuard<'_, Joins> {
+        self.context.joins.lock()
+    }
+
+    /// See [`LogView::open_transactions`]. Empty while the log is closed.
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        self.published_state().view().1.map(|view| view.open_transactions()).unwrap_or_default()
+    }
+
+    /// See [`LogView::transaction_of`]. `None` while the log is closed.
+    pub fn transaction_of(&self, producer: ProducerId) -> Option<OpenTransaction> {
+        self.published_state().view().1?.transaction_of(producer.get())
     }
 
     fn terms(&self) -> Terms<'_> {

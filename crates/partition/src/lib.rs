@@ -8,6 +8,7 @@
 //! | `turn` | events for a partition queue in its mailbox; a worker carries out all of them in one turn |
 //! | `write` | from a publisher to the log, and the answer back |
 //! | `producers` | which producers and message ids the log has, so that a repeated message is recognised |
+//! | `transactions` | which producers may write in a transaction, and which markers come too late |
 //! | `read` | from the log to a subscriber |
 //! | `replica` | leading, following, or waiting for a leader; the lease that a leader needs |
 //! | `state` | open, paused, offline, released; what readers see |
@@ -43,6 +44,7 @@ mod testing;
 mod tests;
 mod threads;
 mod traffic;
+mod transactions;
 mod turn;
 mod write;
 
@@ -50,7 +52,7 @@ pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock, ComingBlock,
 pub use clock::{Clock, SystemClock};
 pub use errors::{
     AckRefusal, Classified, DamagedTier, ErrorClass, ErrorKind, GoOn, MetadataUnavailable, NoMajority, PublishError,
-    SubscribeError, SubscriptionEnd,
+    SubscribeError, SubscriptionEnd, TransactionError,
 };
 pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
@@ -66,11 +68,13 @@ pub use producers::{AgreedProducers, ProducerLimits, ProducerMemoryUse, Producer
 pub use read::{ReadBatches, ReadFailure, Subscription, record_bytes, record_copy, record_memory_bytes};
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{
-    Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, PartitionRoute, Publish, StartPosition, StopPosition,
+    Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, Isolation, PartitionRoute, Publish, StartPosition,
+    StopPosition,
 };
 pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
 pub use threads::{forbid_threads, has_threads, spawn_blocking};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
+pub use transactions::{JoinTicket, Joins, Marker, Outcome, Producer, Serial};
 pub use turn::PeerEvent;
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, KafkaRefusal, PublishBatch, PublishOutcome,

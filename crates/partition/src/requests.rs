@@ -32,6 +32,8 @@ pub struct Publish {
     pub expected_offset: i64,
     /// With a stamp, the message is stored at most once, however often it is published.
     pub stamp: Option<Stamp>,
+    /// Whether it is part of the open transaction of the stamp's producer. Such a message is never forwarded.
+    pub is_transactional: bool,
     /// Whose share of memory the producer counts towards. The broker sets it for a stamp that follows no other one.
     pub owner: Option<Owner>,
     /// Further messages that are stored right behind this one, all of them or none. They have the next sequences. The
@@ -54,6 +56,7 @@ impl Publish {
             ack_policy,
             expected_offset: -1,
             stamp: None,
+            is_transactional: false,
             owner: None,
             rest: None,
             forwarded_to: None,
@@ -138,6 +141,16 @@ pub struct BatchDelivery {
     pub batches: Vec<Batch>,
     /// Everything before this offset is committed.
     pub high_watermark: Offset,
+}
+
+/// Which messages of transactions a reader gets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Only committed ones. It waits at the first message of an open transaction.
+    #[default]
+    ReadCommitted,
+    /// Open and aborted ones, too.
+    ReadUncommitted,
 }
 
 /// Where a subscription begins.

@@ -10,4 +10,5 @@ mod replicas;
 mod scrubbing;
 mod syncing;
 mod tiers;
+mod transactions;
 mod upkeep;

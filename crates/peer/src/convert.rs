@@ -7,6 +7,7 @@ mod groups;
 mod publish;
 mod replication;
 mod report;
+pub(crate) mod transactions;
 
 use thiserror::Error;
 

@@ -43,11 +43,12 @@ use crate::secret::{ClusterSecret, Greeting, Nonce, Side};
 use crate::session::names;
 use crate::strangers::Strangers;
 use crate::tls::{PeerTls, is_disbelief};
+use crate::wire_calls::Queue;
 use crate::{BOUNDS, CALLS_MAX, CLIENTS_READS_MAX};
 
 /// How long it may take to connect, the greeting included. A live server answers in a fraction of this time.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
-/// How many calls on behalf of clients may run at the same time: a quarter of the calls, apart from reads.
+/// How many calls of one [`Queue`] may run at the same time: a quarter of the calls, apart from reads.
 const CLIENTS_CALLS_MAX: usize = CALLS_MAX as usize / 4;
 /// How many of the reads on behalf of clients are kept for users with few of them.
 const RESERVED_READS: usize = 2048;
@@ -141,7 +142,7 @@ pub(crate) struct PeerConnection {
     pub(crate) ended: CancellationToken,
     /// Limits the calls on behalf of clients. The rest of the connection's calls is reserved for the cluster itself,
     /// for example for heartbeats.
-    pub(crate) clients_calls: Arc<Semaphore>,
+    pub(crate) clients_calls: Arc<[Semaphore; Queue::COUNT]>,
     /// The same for reads on behalf of clients.
     pub(crate) clients_reads: Pool,
 }
@@ -210,7 +211,7 @@ impl Dialer {
         };
         let id = self.greet(&requests, &shown, expected).await?;
         let client = PeerClient::with_origin(requests.clone(), origin());
-        let clients_calls = Arc::new(Semaphore::new(CLIENTS_CALLS_MAX));
+        let clients_calls = Arc::new(std::array::from_fn(|_| Semaphore::new(CLIENTS_CALLS_MAX)));
         let clients_reads = Pool::new(READS, CLIENTS_READS_MAX as usize - RESERVED_READS, RESERVED_READS);
         Ok(PeerConnection { id, client, requests, ended, clients_calls, clients_reads })
     }

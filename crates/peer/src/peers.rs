@@ -151,7 +151,7 @@ async fn send<C: WireCall, F: Future<Output = Result<Response<C::Response>, Stat
     let (_turn, _read);
     match call.share() {
         Share::Cluster => {}
-        Share::Clients => _turn = connection.clients_calls.acquire().await,
+        Share::Clients(queue) => _turn = connection.clients_calls[queue as usize].acquire().await,
         Share::Reads(owner, refused) => match connection.clients_reads.try_take(owner, 1) {
             Some(read) => _read = read,
             None => return Ok(refused(&connection.clients_reads.refuse(owner))),

@@ -113,6 +113,8 @@ impl PeerInbox for Notebook {
             Call::Committed(AskCommitted(asked)) => Answer::Committed(
                 asked.into_iter().map(|key| (key, Offset::new(1)..Offset::new(key.0.get()))).collect(),
             ),
+            Call::JoinTransaction(_) => return Box::pin(std::future::pending()),
+            Call::WriteMarkers(call) => Answer::WriteMarkers(call.participants),
             Call::Unread(_) => Answer::Unread(()),
             _ => return Box::pin(std::future::ready(None)),
         })))

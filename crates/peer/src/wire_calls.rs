@@ -1,5 +1,7 @@
 //! The wire form of each call between servers.
 
+mod transactions;
+
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
@@ -32,6 +34,14 @@ macro_rules! rpcs {
             Committed fetch_committed: AskCommitted;
             GroupStreams fetch_group_streams: AskGroupStreams;
             KafkaOffsets change_kafka_offsets: KafkaOffsetChanges;
+            OpenName open_name: OpenName;
+            JoinTransaction join_transaction: JoinTransaction;
+            EndTransaction end_transaction: EndTransaction;
+            TransactionStanding fetch_transaction_standing: Standing;
+            ListNames list_names: ListNames;
+            ChangeName change_name: ChangeName;
+            Prepare prepare: Prepare;
+            WriteMarkers write_markers: WriteMarkers;
         }
     };
 }
@@ -44,9 +54,24 @@ const NO_PATIENCE: Duration = Duration::ZERO;
 pub(crate) enum Share<'a, A> {
     Cluster,
     /// It waits for its turn among the calls for clients.
-    Clients,
+    Clients(Queue),
     /// A read, which may last. If its owner has too many, the function makes the answer.
     Reads(Option<&'a Owner>, fn(&liftbridge_pool::Full) -> A),
+}
+
+/// The calls for clients that take turns with each other. A call may wait for one of a later queue, so they share none.
+#[derive(Clone, Copy)]
+pub(crate) enum Queue {
+    /// Cursors and transactional names. A cursor may wait for the end of a transaction.
+    Requests,
+    /// Joins and ends of transactions. They wait for votes and markers.
+    Transactions,
+    /// Votes, markers, and questions about them. They wait only for replicas.
+    Decisions,
+}
+
+impl Queue {
+    pub(crate) const COUNT: usize = 3;
 }
 
 /// A call as protobuf.
@@ -105,6 +130,7 @@ macro_rules! wire {
         }
     };
 }
+use wire;
 
 impl WireCall for Propose {
     wire! { ProposeRequest -> ProposeAnswer;
@@ -170,7 +196,7 @@ impl WireCall for ForKeeper<SetCursor> {
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
-        Share::Clients
+        Share::Clients(Queue::Requests)
     }
 }
 
@@ -183,7 +209,7 @@ impl WireCall for ForKeeper<FetchCursor> {
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
-        Share::Clients
+        Share::Clients(Queue::Requests)
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Proposal {
     pub ack_policy: AckPolicy,
     /// The offset that the first message must get. `None` if any offset will do.
     pub expected_offset: Option<Offset>,
+    /// Whether it ends a transaction. A read-only partition takes that, or its readers would wait for ever.
+    pub is_marker: bool,
 }
 
 /// Something that happened, which the driver reports to a leader.

@@ -305,7 +305,7 @@ impl Leader {
         if !self.is_sure() {
             return Some(Refusal::Lapsed);
         }
-        if self.options.readonly {
+        if self.options.readonly && !proposal.is_marker {
             return Some(Refusal::Readonly);
         }
         let next = self.log_end().plus(self.batch_messages());

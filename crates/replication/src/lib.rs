@@ -31,7 +31,8 @@
 //!
 //! // A publisher wants its message stored by every in-sync replica. The leader lets it into the batch being built.
 //! let id = ProposalId::new(7);
-//! let proposal = Proposal { id, message_count: 1, ack_policy: AckPolicy::All, expected_offset: None };
+//! let proposal =
+//!     Proposal { id, message_count: 1, ack_policy: AckPolicy::All, expected_offset: None, is_marker: false };
 //! leader.step(now, Event::Proposed(proposal), &mut effects);
 //! assert_eq!(effects, [Effect::AddToBatch { id }]);
 //! effects.clear();

@@ -1,7 +1,7 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
-//! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Access` and
-//! `Auth` of `liftbridge.v1`. It reads each request, checks it, passes it to the broker and writes the answer.
+//! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Transactions`,
+//! `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the answer.
 
 mod access;
 mod admin;
@@ -37,6 +37,7 @@ mod socket;
 mod status;
 mod streams;
 mod subscribe;
+mod transactions;
 mod watched_body;
 mod wire_fields;
 

@@ -92,6 +92,7 @@ pub(crate) struct Config {
     pub(crate) admission_bytes_max: usize,
     pub(crate) read_bytes_max: usize,
     pub(crate) producers: ProducerLimits,
+    pub(crate) transaction_timeout_max: Duration,
     pub(crate) connections_max: usize,
     pub(crate) subscriptions_max: usize,
     pub(crate) snapshot_threshold: u64,
@@ -206,11 +207,9 @@ impl Config {
         let mut warnings = settings.warnings.clone();
         warnings.extend(unnamed_host);
         warnings.extend(even_quorum(settings.number("clustering.raft.max.quorum.size")));
-        let master_keys = MasterKeySources {
-            variable: variable(KEY_VARIABLE).filter(|key| !key.is_empty()),
-            file: settings.path("encryption.key.file"),
-            command: settings.text("encryption.key.command"),
-        };
+        let (file, command) = (settings.path("encryption.key.file"), settings.text("encryption.key.command"));
+        let master_keys =
+            MasterKeySources { variable: variable(KEY_VARIABLE).filter(|key| !key.is_empty()), file, command };
         if settings.flag("streams.encryption") && !master_keys.is_any() {
             return Err(ConfigError::NoMasterKey);
         }
@@ -239,6 +238,7 @@ impl Config {
             admission_bytes_max,
             read_bytes_max: size(&settings, "limits.read.bytes"),
             producers: producers(&settings),
+            transaction_timeout_max: settings.duration("transactions.timeout.max").max(Duration::from_mins(1)),
             connections_max: size(&settings, "limits.connections"),
             subscriptions_max: size(&settings, "limits.subscriptions"),
             snapshot_threshold: positive(settings.number("clustering.raft.snapshot.threshold")).unwrap_or(8192),

@@ -304,6 +304,10 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         admission_bytes_max: config.admission_bytes_max,
         read_bytes_max: config.read_bytes_max,
         producers: config.producers,
+        transactions: liftbridge_transactions::Rules {
+            timeout_max: config.transaction_timeout_max,
+            ..Default::default()
+        },
         subscriptions_max: config.subscriptions_max,
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,

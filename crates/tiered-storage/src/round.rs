@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use liftbridge_commitlog::{Batch, RetentionLimits, SegmentSummary};
+use liftbridge_commitlog::{Batch, BatchRole, RetentionLimits, SegmentSummary};
 use liftbridge_metadata_raft::{
     ARCHIVE_ITEMS_MAX, ArchivedPartition, BrokerLife, CommitArchive, CreateStream, PartitionName, RoundAnswer,
 };
@@ -39,7 +39,7 @@ pub trait LeaderLog: Send + Sync {
 /// The result of [`LeaderLog::read`].
 #[derive(Debug)]
 pub enum LogRead {
-    /// They begin later than asked for if retention has removed some.
+    /// They begin later than asked for if retention has removed some. Aborted ones have no records.
     Batches(Vec<Batch>),
     /// No replica can read the offsets before this one.
     DamagedUntil(Offset),
@@ -304,8 +304,13 @@ impl Round<'_> {
             for batch in batches {
                 let part = batch.part(&(next..end)).map_err(|error| ArchiveError::Other(error.to_string()))?;
                 let Some(part) = part else { continue };
-                let header = part.header();
-                copied = if header.record_count <= header.last_offset_delta { Copied::Sparse } else { copied };
+                let header = *part.header();
+                // Markers and aborted batches are empty in the archive already, so they are no sign of compaction.
+                let is_hidden = part.role() != BatchRole::Plain && header.record_count == 0;
+                if header.record_count <= header.last_offset_delta && !is_hidden {
+                    copied = Copied::Sparse;
+                }
+                let part = part.into_plain().map_err(|error| ArchiveError::Other(error.to_string()))?;
                 (next, bytes) = (header.end_offset(), bytes + u64::from(header.bytes));
                 extension.push(&mut self.uploads.packer, &part).await?;
             }

@@ -67,6 +67,9 @@ rows! {
     /// The members and offsets of Kafka's groups.
     GROUPS_OF_KAFKA =
         InternalStream { name: KAFKA_GROUPS, partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    /// The transactional names, each with its newest transaction. The ids of producers depend on the 8.
+    TRANSACTIONS =
+        InternalStream { name: "__transactions", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
 }
 
 /// The row with this name.

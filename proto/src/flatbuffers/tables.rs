@@ -30,7 +30,7 @@ tables! {
     api::PublishRequest {
         key, value, stream, partition, headers, ack_inbox, correlation_id, ack_policy, expected_offset, producer
     }
-    api::ProducerStamp { id, epoch, sequence, after, first }
+    api::ProducerStamp { id, epoch, sequence, after, first, transactional }
     api::Ack {
         stream, partition_subject, msg_subject, offset, ack_inbox, correlation_id, ack_policy, reception_timestamp,
         commit_timestamp, ack_error, duplicate, duplicate_id
@@ -40,7 +40,7 @@ tables! {
     api::Consumer { group_id, group_epoch, consumer_id }
     api::SubscribeRequest {
         stream, partition, start_position, start_offset, start_timestamp, read_isr_replica, resume, stop_position,
-        stop_offset, stop_timestamp, consumer, reverse
+        stop_offset, stop_timestamp, consumer, reverse, isolation
     }
     api::Message {
         offset, key, value, timestamp, stream, partition, subject, reply_subject, headers, ack_inbox, correlation_id,

@@ -7126,6 +7126,835 @@ pub mod operations_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenTransactionalRequest {
+    /// 1 to 1,024 bytes.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A transaction that is open for longer is aborted. 0: one minute.
+    #[prost(uint64, tag = "2")]
+    pub timeout_ms: u64,
+}
+/// The numbers for the stamps of one transaction. Its sequences begin at 0 in each partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionalProducer {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EndTransactionRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(bool, tag = "3")]
+    pub commit: bool,
+    /// One for each partition that was written. If its leader lacks that message, the transaction is aborted.
+    #[prost(message, repeated, tag = "4")]
+    pub last_messages: ::prost::alloc::vec::Vec<LastMessage>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastMessage {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(uint32, tag = "3")]
+    pub sequence: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndTransactionResponse {
+    /// The decision. It may differ from the request.
+    #[prost(bool, tag = "1")]
+    pub committed: bool,
+    /// Only after an abort.
+    #[prost(enumeration = "AbortCause", tag = "2")]
+    pub cause: i32,
+    /// For the next transaction.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<TransactionalProducer>,
+    /// Whether all partitions have their markers. Otherwise they get them soon.
+    #[prost(bool, tag = "4")]
+    pub visible: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTransactionsRequest {
+    /// Only this name, with its partitions.
+    #[prost(string, optional, tag = "1")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only the names after this one. An answer has at most 1,000, in their order.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Only names whose transaction is open or ending, for at least this long.
+    #[prost(uint64, optional, tag = "3")]
+    pub older_than_ms: ::core::option::Option<u64>,
+    /// Only the transactions that are open in this partition, oldest first. The first one holds its readers back. Only the
+    /// partition's leader answers this.
+    #[prost(message, optional, tag = "4")]
+    pub open_in: ::core::option::Option<TransactionPartition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTransactionsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<DescribedTransaction>,
+    /// Whether there may be further names.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// A name with its newest transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedTransaction {
+    /// With `open_in` it is empty if the coordinator does not answer, or the caller may not see it.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// As in `user:ada`.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(enumeration = "TransactionState", tag = "4")]
+    pub state: i32,
+    #[prost(enumeration = "AbortCause", tag = "5")]
+    pub cause: i32,
+    #[prost(uint64, tag = "6")]
+    pub timeout_ms: u64,
+    /// In Unix milliseconds. 0: it had no transaction.
+    #[prost(int64, tag = "7")]
+    pub began_at: i64,
+    #[prost(int64, tag = "8")]
+    pub changed_at: i64,
+    #[prost(message, repeated, tag = "9")]
+    pub partitions: ::prost::alloc::vec::Vec<TransactionPartition>,
+    /// Only with `open_in`: its first offset there.
+    #[prost(uint64, optional, tag = "10")]
+    pub first_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionPartition {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionalNameRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionalNameResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AbortCause {
+    Asked = 0,
+    TimedOut = 1,
+    /// Its name was opened again.
+    Replaced = 2,
+    Operator = 3,
+    /// A partition lacks some of its messages, or was deleted.
+    Incomplete = 4,
+}
+impl AbortCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Asked => "ABORT_CAUSE_ASKED",
+            Self::TimedOut => "ABORT_CAUSE_TIMED_OUT",
+            Self::Replaced => "ABORT_CAUSE_REPLACED",
+            Self::Operator => "ABORT_CAUSE_OPERATOR",
+            Self::Incomplete => "ABORT_CAUSE_INCOMPLETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ABORT_CAUSE_ASKED" => Some(Self::Asked),
+            "ABORT_CAUSE_TIMED_OUT" => Some(Self::TimedOut),
+            "ABORT_CAUSE_REPLACED" => Some(Self::Replaced),
+            "ABORT_CAUSE_OPERATOR" => Some(Self::Operator),
+            "ABORT_CAUSE_INCOMPLETE" => Some(Self::Incomplete),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionState {
+    Empty = 0,
+    Open = 1,
+    Committing = 2,
+    Aborting = 3,
+    Committed = 4,
+    Aborted = 5,
+}
+impl TransactionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Empty => "TRANSACTION_STATE_EMPTY",
+            Self::Open => "TRANSACTION_STATE_OPEN",
+            Self::Committing => "TRANSACTION_STATE_COMMITTING",
+            Self::Aborting => "TRANSACTION_STATE_ABORTING",
+            Self::Committed => "TRANSACTION_STATE_COMMITTED",
+            Self::Aborted => "TRANSACTION_STATE_ABORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_STATE_EMPTY" => Some(Self::Empty),
+            "TRANSACTION_STATE_OPEN" => Some(Self::Open),
+            "TRANSACTION_STATE_COMMITTING" => Some(Self::Committing),
+            "TRANSACTION_STATE_ABORTING" => Some(Self::Aborting),
+            "TRANSACTION_STATE_COMMITTED" => Some(Self::Committed),
+            "TRANSACTION_STATE_ABORTED" => Some(Self::Aborted),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod transactions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
+    /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
+    #[derive(Debug, Clone)]
+    pub struct TransactionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl TransactionsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> TransactionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TransactionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TransactionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Gives a name to this process. Aborts the open transaction of the process before, and fences that process.
+        pub async fn open_transactional(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenTransactionalRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalProducer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/OpenTransactional",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
+        pub async fn end_transaction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/EndTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The caller's own names, or all with the right `ClusterStatus`.
+        pub async fn list_transactions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/ListTransactions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
+        pub async fn abort_transaction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/AbortTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Forgets a name whose transactions are complete. The right is the same.
+        pub async fn delete_transactional_name(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/DeleteTransactionalName",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "liftbridge.v1.Transactions",
+                        "DeleteTransactionalName",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod transactions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
+    #[async_trait]
+    pub trait Transactions: std::marker::Send + std::marker::Sync + 'static {
+        /// Gives a name to this process. Aborts the open transaction of the process before, and fences that process.
+        async fn open_transactional(
+            &self,
+            request: tonic::Request<super::OpenTransactionalRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalProducer>,
+            tonic::Status,
+        >;
+        /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
+        async fn end_transaction(
+            &self,
+            request: tonic::Request<super::EndTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        >;
+        /// The caller's own names, or all with the right `ClusterStatus`.
+        async fn list_transactions(
+            &self,
+            request: tonic::Request<super::ListTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
+        /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
+        async fn abort_transaction(
+            &self,
+            request: tonic::Request<super::TransactionalNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        >;
+        /// Forgets a name whose transactions are complete. The right is the same.
+        async fn delete_transactional_name(
+            &self,
+            request: tonic::Request<super::TransactionalNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
+    /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
+    #[derive(Debug)]
+    pub struct TransactionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TransactionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TransactionsServer<T>
+    where
+        T: Transactions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/liftbridge.v1.Transactions/OpenTransactional" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenTransactionalSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::OpenTransactionalRequest>
+                    for OpenTransactionalSvc<T> {
+                        type Response = super::TransactionalProducer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenTransactionalRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::open_transactional(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenTransactionalSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Transactions/EndTransaction" => {
+                    #[allow(non_camel_case_types)]
+                    struct EndTransactionSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::EndTransactionRequest>
+                    for EndTransactionSvc<T> {
+                        type Response = super::EndTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::end_transaction(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndTransactionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Transactions/ListTransactions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTransactionsSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListTransactionsSvc<T> {
+                        type Response = super::ListTransactionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTransactionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::list_transactions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTransactionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Transactions/AbortTransaction" => {
+                    #[allow(non_camel_case_types)]
+                    struct AbortTransactionSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionalNameRequest>
+                    for AbortTransactionSvc<T> {
+                        type Response = super::TransactionalNameResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionalNameRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::abort_transaction(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AbortTransactionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Transactions/DeleteTransactionalName" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteTransactionalNameSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionalNameRequest>
+                    for DeleteTransactionalNameSvc<T> {
+                        type Response = super::TransactionalNameResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionalNameRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::delete_transactional_name(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteTransactionalNameSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TransactionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "liftbridge.v1.Transactions";
+    impl<T> tonic::server::NamedService for TransactionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerHello {
     #[prost(string, tag = "1")]
     pub broker_id: ::prost::alloc::string::String,
@@ -7791,7 +8620,7 @@ pub struct ForwardedRoute {
 pub struct PublishRefusal {
     #[prost(
         oneof = "publish_refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub reason: ::core::option::Option<publish_refusal::Reason>,
 }
@@ -7869,6 +8698,9 @@ pub mod publish_refusal {
         NotCommitted(super::Empty),
         #[prost(message, tag = "32")]
         StampsLost(super::Empty),
+        /// The reason, as in `OpenNameAnswer`.
+        #[prost(string, tag = "33")]
+        Transaction(::prost::alloc::string::String),
     }
 }
 /// The offset that was expected, and the one the message would have got.
@@ -7915,6 +8747,8 @@ pub struct FetchRequest {
     pub stream_id: u64,
     #[prost(uint32, tag = "3")]
     pub partition: u32,
+    #[prost(enumeration = "crate::api::Isolation", tag = "10")]
+    pub isolation: i32,
     /// Absent: after the newest message.
     #[prost(oneof = "fetch_request::Start", tags = "4, 5, 6, 7")]
     pub start: ::core::option::Option<fetch_request::Start>,
@@ -8081,6 +8915,217 @@ pub mod kafka_offset_changes_answer {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenNameRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Who asks, such as `user:ada`. Empty: not known.
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub timeout_ms: i64,
+    /// Present: the process that has this producer only wants its next epoch.
+    #[prost(message, optional, tag = "4")]
+    pub present: ::core::option::Option<TransactionalProducer>,
+    /// A rule lets the client have the name although it is another user's.
+    #[prost(bool, tag = "5")]
+    pub takes_over: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenNameAnswer {
+    /// The reason by which clients know the error, such as `fenced`. If it is not empty, no other field counts. The
+    /// answers below have the same rule.
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+}
+/// A partition in a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionParticipant {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JoinTransactionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub participants: ::prost::alloc::vec::Vec<TransactionParticipant>,
+    /// The partitions must be in the transaction already.
+    #[prost(bool, tag = "4")]
+    pub only_checks: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTransactionAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    /// Counts the transactions of the name.
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardedEndTransaction {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<EndTransactionRequest>,
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(enumeration = "forwarded_end_transaction::Dialect", tag = "3")]
+    pub dialect: i32,
+}
+/// Nested message and enum types in `ForwardedEndTransaction`.
+pub mod forwarded_end_transaction {
+    /// The protocol of the producer.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Dialect {
+        Native = 0,
+        Kafka1 = 1,
+        Kafka2 = 2,
+    }
+    impl Dialect {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Native => "DIALECT_NATIVE",
+                Self::Kafka1 => "DIALECT_KAFKA_1",
+                Self::Kafka2 => "DIALECT_KAFKA_2",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DIALECT_NATIVE" => Some(Self::Native),
+                "DIALECT_KAFKA_1" => Some(Self::Kafka1),
+                "DIALECT_KAFKA_2" => Some(Self::Kafka2),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndTransactionAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub ended: ::core::option::Option<EndTransactionResponse>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionMarker {
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+    #[prost(bool, tag = "3")]
+    pub commits: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionStandingRequest {
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(message, optional, tag = "2")]
+    pub participant: ::core::option::Option<TransactionParticipant>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionStandingAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    /// Absent: the transaction is still open.
+    #[prost(message, optional, tag = "2")]
+    pub marker: ::core::option::Option<TransactionMarker>,
+}
+/// Each field after the first one narrows the list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNamesRequest {
+    /// The partition of `__transactions`.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(string, tag = "2")]
+    pub of_client: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "4")]
+    pub producer_id: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(int64, optional, tag = "6")]
+    pub older_than_ms: ::core::option::Option<i64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNamesAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    /// Each as the value of its record in `__transactions`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeNameRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty: the client may change every name.
+    #[prost(string, tag = "2")]
+    pub of_client: ::prost::alloc::string::String,
+    /// Otherwise its open transaction is aborted.
+    #[prost(bool, tag = "3")]
+    pub deletes: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeNameAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PrepareRequest {
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionalProducer>,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<PreparedPartition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreparedPartition {
+    #[prost(message, optional, tag = "1")]
+    pub participant: ::core::option::Option<TransactionParticipant>,
+    #[prost(uint32, tag = "2")]
+    pub last_sequence: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareAnswer {
+    #[prost(string, tag = "1")]
+    pub refusal: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub has_all: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteMarkersRequest {
+    #[prost(message, optional, tag = "1")]
+    pub marker: ::core::option::Option<TransactionMarker>,
+    #[prost(message, repeated, tag = "2")]
+    pub participants: ::prost::alloc::vec::Vec<TransactionParticipant>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteMarkersAnswer {
+    /// The partitions that may still lack the marker.
+    #[prost(message, repeated, tag = "1")]
+    pub missing: ::prost::alloc::vec::Vec<TransactionParticipant>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -8954,6 +9999,198 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
+        pub async fn open_name(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenNameRequest>,
+        ) -> std::result::Result<tonic::Response<super::OpenNameAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/OpenName",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn join_transaction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JoinTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinTransactionAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/JoinTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn end_transaction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardedEndTransaction>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/EndTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What becomes of a transaction that is open in a partition of the caller.
+        pub async fn fetch_transaction_standing(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionStandingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStandingAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchTransactionStanding",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_names(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNamesAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ListNames",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn change_name(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeNameAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeName",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
+        pub async fn prepare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PrepareRequest>,
+        ) -> std::result::Result<tonic::Response<super::PrepareAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Prepare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A coordinator ends a transaction in partitions that are led here.
+        pub async fn write_markers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteMarkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/WriteMarkers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -9089,6 +10326,57 @@ pub mod peer_server {
             request: tonic::Request<super::KafkaOffsetChanges>,
         ) -> std::result::Result<
             tonic::Response<super::KafkaOffsetChangesAnswer>,
+            tonic::Status,
+        >;
+        /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
+        async fn open_name(
+            &self,
+            request: tonic::Request<super::OpenNameRequest>,
+        ) -> std::result::Result<tonic::Response<super::OpenNameAnswer>, tonic::Status>;
+        async fn join_transaction(
+            &self,
+            request: tonic::Request<super::JoinTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinTransactionAnswer>,
+            tonic::Status,
+        >;
+        async fn end_transaction(
+            &self,
+            request: tonic::Request<super::ForwardedEndTransaction>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionAnswer>,
+            tonic::Status,
+        >;
+        /// What becomes of a transaction that is open in a partition of the caller.
+        async fn fetch_transaction_standing(
+            &self,
+            request: tonic::Request<super::TransactionStandingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStandingAnswer>,
+            tonic::Status,
+        >;
+        async fn list_names(
+            &self,
+            request: tonic::Request<super::ListNamesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ListNamesAnswer>, tonic::Status>;
+        async fn change_name(
+            &self,
+            request: tonic::Request<super::ChangeNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeNameAnswer>,
+            tonic::Status,
+        >;
+        /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
+        async fn prepare(
+            &self,
+            request: tonic::Request<super::PrepareRequest>,
+        ) -> std::result::Result<tonic::Response<super::PrepareAnswer>, tonic::Status>;
+        /// A coordinator ends a transaction in partitions that are led here.
+        async fn write_markers(
+            &self,
+            request: tonic::Request<super::WriteMarkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersAnswer>,
             tonic::Status,
         >;
         /// Server streaming response type for the Publish method.
@@ -9817,6 +11105,357 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeKafkaOffsetsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/OpenName" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenNameSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::OpenNameRequest>
+                    for OpenNameSvc<T> {
+                        type Response = super::OpenNameAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenNameRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::open_name(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenNameSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/JoinTransaction" => {
+                    #[allow(non_camel_case_types)]
+                    struct JoinTransactionSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::JoinTransactionRequest>
+                    for JoinTransactionSvc<T> {
+                        type Response = super::JoinTransactionAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::join_transaction(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinTransactionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/EndTransaction" => {
+                    #[allow(non_camel_case_types)]
+                    struct EndTransactionSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::ForwardedEndTransaction>
+                    for EndTransactionSvc<T> {
+                        type Response = super::EndTransactionAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardedEndTransaction>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::end_transaction(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndTransactionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchTransactionStanding" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchTransactionStandingSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::TransactionStandingRequest>
+                    for FetchTransactionStandingSvc<T> {
+                        type Response = super::TransactionStandingAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionStandingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_transaction_standing(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchTransactionStandingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/ListNames" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNamesSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ListNamesRequest>
+                    for ListNamesSvc<T> {
+                        type Response = super::ListNamesAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNamesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::list_names(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNamesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/ChangeName" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeNameSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ChangeNameRequest>
+                    for ChangeNameSvc<T> {
+                        type Response = super::ChangeNameAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeNameRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::change_name(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeNameSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/Prepare" => {
+                    #[allow(non_camel_case_types)]
+                    struct PrepareSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::PrepareRequest>
+                    for PrepareSvc<T> {
+                        type Response = super::PrepareAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::prepare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PrepareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/WriteMarkers" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteMarkersSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::WriteMarkersRequest>
+                    for WriteMarkersSvc<T> {
+                        type Response = super::WriteMarkersAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteMarkersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::write_markers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteMarkersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

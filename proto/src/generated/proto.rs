@@ -174,6 +174,9 @@ pub struct SubscribeRequest {
     /// From the start position down to the oldest message instead of up.
     #[prost(bool, tag = "12")]
     pub reverse: bool,
+    /// An extension: which messages of transactions are delivered.
+    #[prost(enumeration = "Isolation", tag = "100")]
+    pub isolation: i32,
 }
 /// Asks what a server knows of the cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -256,8 +259,11 @@ pub struct ProducerStamp {
     /// The sequence of the producer's last message in the partition. Absent: the number before, or none before 0.
     #[prost(uint32, optional, tag = "4")]
     pub after: ::core::option::Option<u32>,
-    /// The partition has no earlier message of this epoch, whatever `sequence` and `after` are. Field 5 is kept for
-    /// transactions.
+    /// The message is part of the producer's transaction. Id and epoch are those from `liftbridge.v1.Transactions`. Only
+    /// the partition's leader takes it.
+    #[prost(bool, tag = "5")]
+    pub transactional: bool,
+    /// The partition has no earlier message of this epoch, whatever `sequence` and `after` are.
     #[prost(bool, tag = "6")]
     pub first: bool,
 }
@@ -320,6 +326,8 @@ pub mod publish_async_error {
         Fenced = 102,
         /// The message has to follow another one, and the partition knows no message of the producer.
         UnknownProducer = 103,
+        /// The transaction of the message has ended, has timed out, or an operator has aborted it.
+        TransactionOver = 104,
     }
     impl Code {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -340,6 +348,7 @@ pub mod publish_async_error {
                 Self::OutOfSequence => "OUT_OF_SEQUENCE",
                 Self::Fenced => "FENCED",
                 Self::UnknownProducer => "UNKNOWN_PRODUCER",
+                Self::TransactionOver => "TRANSACTION_OVER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -357,6 +366,7 @@ pub mod publish_async_error {
                 "OUT_OF_SEQUENCE" => Some(Self::OutOfSequence),
                 "FENCED" => Some(Self::Fenced),
                 "UNKNOWN_PRODUCER" => Some(Self::UnknownProducer),
+                "TRANSACTION_OVER" => Some(Self::TransactionOver),
                 _ => None,
             }
         }
@@ -427,6 +437,9 @@ pub struct SetCursorRequest {
     /// evicted consumer gets an error. Absent: unknown.
     #[prost(message, optional, tag = "102")]
     pub consumer: ::core::option::Option<Consumer>,
+    /// Extension: the position counts only if the transaction of this id and epoch commits. A group's needs `consumer`.
+    #[prost(message, optional, tag = "103")]
+    pub producer: ::core::option::Option<ProducerStamp>,
 }
 /// The cursor is stored on every in-sync replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -701,6 +714,10 @@ pub struct PartitionMetadata {
     pub pause_timestamps: ::core::option::Option<PartitionEventTimestamps>,
     #[prost(message, optional, tag = "11")]
     pub readonly_timestamps: ::core::option::Option<PartitionEventTimestamps>,
+    /// An extension: the first offset of the oldest open transaction, or else the offset after the committed messages
+    /// and markers. `highWatermark` and `newestOffset` name no marker, and no message that is aborted or held back.
+    #[prost(int64, tag = "100")]
+    pub last_stable_offset: i64,
 }
 /// A stored message on its way to a subscriber. The first of every subscription is empty: it says that all is set up.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1069,6 +1086,35 @@ impl StopPosition {
             "STOP_OFFSET" => Some(Self::StopOffset),
             "STOP_LATEST" => Some(Self::StopLatest),
             "STOP_TIMESTAMP" => Some(Self::StopTimestamp),
+            _ => None,
+        }
+    }
+}
+/// An extension: which messages of transactions a reader gets. No reader gets a marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Isolation {
+    /// Only committed ones. The reader waits at the first message of an open transaction.
+    ReadCommitted = 0,
+    /// Open and aborted ones, too.
+    ReadUncommitted = 1,
+}
+impl Isolation {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::ReadCommitted => "READ_COMMITTED",
+            Self::ReadUncommitted => "READ_UNCOMMITTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "READ_COMMITTED" => Some(Self::ReadCommitted),
+            "READ_UNCOMMITTED" => Some(Self::ReadUncommitted),
             _ => None,
         }
     }

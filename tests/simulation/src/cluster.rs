@@ -24,6 +24,7 @@ mod run;
 mod server;
 mod settings;
 mod tasks;
+mod transactor;
 mod words;
 mod world;
 

@@ -92,7 +92,8 @@ impl Partition {
             let id = ProposalId::new(self.published);
             let Publish { ack_policy, expected_offset, .. } = publish;
             self.waiting.insert(id.get(), publish);
-            let proposal = Event::Proposed(Proposal { id, message_count: 1, ack_policy, expected_offset });
+            let proposal =
+                Event::Proposed(Proposal { id, message_count: 1, ack_policy, expected_offset, is_marker: false });
             for added in self.step(now, proposal, told) {
                 let value = self.waiting[&added.get()].value.clone();
                 self.builder.push(key_of(&value), &value, &[]).expect("values are small");

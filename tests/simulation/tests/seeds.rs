@@ -72,6 +72,16 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
         ("records delivered", 100),
         ("activity events", 50),
         ("handovers", 4),
+        ("transactions committed", 50),
+        ("transactions committed in a shared epoch", 20),
+        ("transactions aborted by their producer", 30),
+        ("transactions aborted for another process", 5),
+        ("transactions aborted by a vote", 2),
+        ("transactions timed out", 20),
+        ("transactions settled by a leader", 3),
+        ("positions of transactions", 200),
+        ("outputs read by clients", 500),
+        ("gaps of compacted outputs", 50),
     ];
     for (name, least) in reached {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");

@@ -102,7 +102,8 @@ impl KafkaPartition {
         let leader = self.take_leader().await?;
         let records = Records::Batches(vec![batch.clone()]);
         let partition_data = vec![produce::PartitionProduceData { index: self.partition, records }];
-        let topic_data = vec![produce::TopicProduceData { name: self.topic.clone(), partition_data }];
+        let topic_data =
+            vec![produce::TopicProduceData { name: self.topic.clone(), partition_data, ..Default::default() }];
         let request = produce::Request { transactional_id: None, acks: ACKS_ALL, timeout_ms: WAIT_MS, topic_data };
         let stored = only(only(self.call(&leader.address, &request).await?.responses)?.partition_responses)?;
         stored.error_code.check().map_err(Setback::Refused)?;

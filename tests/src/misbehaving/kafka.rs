@@ -47,7 +47,8 @@ impl KafkaLink {
         }
         let batch = writer.finish(0, -1, KafkaHead { last_offset_delta: count - 1, ..KafkaHead::default() });
         let partition_data = vec![produce::PartitionProduceData { index: 0, records: Records::Batches(vec![batch]) }];
-        let topic_data = vec![produce::TopicProduceData { name: topic.to_owned(), partition_data }];
+        let topic_data =
+            vec![produce::TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
         frame(&produce::Request { transactional_id: None, acks, timeout_ms: 30_000, topic_data })
     }
 

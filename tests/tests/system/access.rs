@@ -8,6 +8,7 @@ mod producers;
 mod quotas;
 mod rights;
 mod subjects;
+mod transactions;
 
 use bytes::{Buf, BufMut};
 use data_encoding::BASE64;

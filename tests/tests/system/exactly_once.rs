@@ -4,6 +4,7 @@ mod atomic;
 mod cluster;
 mod ids;
 mod stamps;
+pub(crate) mod transactions;
 
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::producers_client::ProducersClient;
@@ -68,7 +69,7 @@ async fn open(server: &Server, name: &str) -> Identity {
 }
 
 fn stamp((id, epoch): Identity, sequence: u32) -> Option<wire::ProducerStamp> {
-    Some(wire::ProducerStamp { id, epoch, sequence, after: None, first: false })
+    Some(wire::ProducerStamp { id, epoch, sequence, after: None, first: false, transactional: false })
 }
 
 /// A message whose value is its sequence.

@@ -15,6 +15,7 @@ mod publishing;
 mod readers;
 mod refusals;
 mod same_rows;
+mod transactions;
 mod websocket;
 
 use liftbridge_tests::admin::admin;

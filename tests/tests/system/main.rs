@@ -24,5 +24,6 @@ mod reading_batches;
 mod release_fixture;
 mod rust_client;
 mod times;
+mod transactions;
 mod weather;
 mod weather_group;

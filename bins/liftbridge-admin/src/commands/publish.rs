@@ -4,6 +4,7 @@
 mod csv_arguments;
 pub(crate) mod delivery;
 mod input;
+mod transaction;
 mod unacknowledged;
 
 use std::path::PathBuf;
@@ -88,6 +89,12 @@ pub(crate) struct PublishArguments {
     /// last two also with a level, as in zstd:1.
     #[arg(long, default_value = "none", value_name = "CODEC")]
     compression: Compression,
+    /// Store all messages or none, across partitions. Readers of those partitions wait until the input has ended.
+    #[arg(long, conflicts_with_all = ["ack", "at_least_once", "unacknowledged", "id_column"])]
+    transaction: bool,
+    /// How long the transaction may take. If this command is killed, readers wait so long.
+    #[arg(long, requires = "transaction", default_value = "1m", value_parser = values::duration, value_name = "TIME")]
+    transaction_timeout: Duration,
 }
 
 pub(crate) async fn run(
@@ -98,6 +105,9 @@ pub(crate) async fn run(
     let mut input = Input::open(&arguments)?;
     let unacknowledged = Unacknowledged::begin(arguments.unacknowledged.clone(), arguments.file.as_deref())?;
     let client = connect(connection.builder()?.compression(arguments.compression), connection.timeout).await?;
+    if arguments.transaction {
+        return transaction::run(&arguments, &mut input, &client, output).await;
+    }
     if arguments.csv.id_column.is_some() {
         check_window(&client, &arguments.stream).await?;
     }

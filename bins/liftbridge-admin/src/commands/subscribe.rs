@@ -15,6 +15,7 @@ use liftbridge_client::{
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions::of_stream;
 use crate::failure::{self, Failure};
+use crate::isolation::Isolation;
 use crate::message_columns::MessageColumns;
 use crate::message_view::{KeyView, MessageView};
 use crate::output::{Format, Output};
@@ -50,6 +51,9 @@ pub(crate) struct SubscribeArguments {
     /// Read from any in-sync replica, which may lag a little, instead of the leader.
     #[arg(long)]
     read_isr_replica: bool,
+    /// Which messages of transactions to read.
+    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = Isolation::ReadCommitted)]
+    isolation: Isolation,
     /// Stop after so many messages.
     #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
@@ -225,6 +229,9 @@ impl SubscribeArguments {
         if self.read_isr_replica {
             subscribe = subscribe.read_isr_replica();
         }
+        if self.isolation == Isolation::ReadUncommitted {
+            subscribe = subscribe.read_uncommitted();
+        }
         // If the user gave a range of offsets that is empty, that is an error of the user. After damage, the server
         // chose the start, so an empty range is normal.
         let is_range = matches!((behind, self.from, self.to), (None, Some(Start::Offset(_)), Some(Stop::Offset(_))));
@@ -242,7 +249,10 @@ impl SubscribeArguments {
             // `Latest` means the end of the log. The last messages there may never be committed, so this uses the
             // high watermark.
             None | Some(Stop::Latest | Stop::Offset(_)) if !self.follow && !self.reverse => {
-                let end = self.high_watermark(client, partition).await?;
+                let end = match self.isolation {
+                    Isolation::ReadCommitted => self.high_watermark(client, partition).await?,
+                    Isolation::ReadUncommitted => self.uncommitted_end(client, partition).await?,
+                };
                 let newest = end.get().checked_sub(1).map(Offset::new);
                 if newest.is_none() {
                     self.check_readable(client, partition).await?;
@@ -262,6 +272,18 @@ impl SubscribeArguments {
         match client.subscribe(nothing).await {
             Err(error @ SubscribeError::Call(_)) => Err(error.into()),
             Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The offset after the newest message of any transaction. The metadata names only what committed readers get.
+    async fn uncommitted_end(&self, client: &Client, partition: PartitionId) -> Result<Offset, Failure> {
+        let back = Subscribe::new(&self.stream).partition(partition).start(Start::Latest).reverse().read_uncommitted();
+        let newest =
+            async { client.subscribe(if self.resume { back.resume() } else { back }).await?.next().await.transpose() };
+        match newest.await {
+            Ok(newest) => Ok(newest.map_or(Offset::ZERO, |message| message.offset.next())),
+            Err(SubscribeError::NothingToRead { .. }) => Ok(Offset::ZERO),
+            Err(error) => Err(error.into()),
         }
     }
 

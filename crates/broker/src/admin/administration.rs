@@ -62,6 +62,8 @@ pub struct StorageTroubles {
     pub shortages: Vec<ServerShortage>,
     /// A line for each shared table that is full, and a warning for each user at the end of its share.
     pub full_tables: Vec<String>,
+    /// A line about transactions that it coordinates, if their time-out has had no effect.
+    pub transaction_trouble: Option<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{ChangeTimes, Partition as AgreedPartition, Stream};
-use liftbridge_partition::{EventTimes, RunState};
+use liftbridge_partition::{EventTimes, PartitionStatus, RunState};
 use liftbridge_types::{AppliedSetting, BrokerId, PartitionId};
 
 use crate::broker::AdminCalls;
@@ -99,8 +99,9 @@ fn describe_partition(id: PartitionId, agreed: &AgreedPartition, here: Option<&L
         leader: agreed.leader.clone(),
         replicas: agreed.replicas.to_vec(),
         isr: agreed.isr.to_vec(),
-        high_watermark: status.as_ref().map(|status| status.high_watermark),
-        log_end: status.as_ref().map(|status| status.log_end),
+        visible_end: status.as_ref().map(PartitionStatus::visible_end),
+        newest_end: status.as_ref().map(PartitionStatus::newest_end),
+        decided_end: status.as_ref().map(|status| status.decided.decided_end),
         paused: agreed.paused,
         readonly: agreed.readonly,
         messages_received: status.map_or_else(EventTimes::default, |status| status.messages_received),

@@ -16,7 +16,7 @@ use liftbridge_types::GroupId;
 use crate::admin::administration::PartitionTrouble;
 use crate::admin::metrics::{
     NodeTroubles, StreamGauges, describe_streams, show_group, show_lags, show_server, show_shortages, show_stream,
-    show_traffic, show_troubles,
+    show_traffic, show_transactions, show_troubles,
 };
 use crate::broker::AdminCalls;
 use crate::reports::KafkaGroupSize;
@@ -39,6 +39,7 @@ impl AdminCalls<'_> {
         replicas.show_traffic();
         show_shortages(is_disk_full, &replicas.host.shortages());
         self.node.shared_tables.show();
+        show_transactions(&self.node.transaction_gauges());
         if replicas.host.metrics().traffic.names_streams() {
             replicas.show_streams(&agreed);
             let measured = Arc::clone(&self.node.histories.lags.lock());

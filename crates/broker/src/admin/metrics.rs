@@ -38,6 +38,18 @@ const DISK_SIZE: &str = "liftbridge_disk_size_bytes";
 const FEATURE_LEVEL: &str = "liftbridge_feature_level";
 const SHORTAGE: &str = "liftbridge_shortage";
 const CONTROLLER: &str = "liftbridge_controller";
+const TRANSACTIONS_OPEN: &str = "liftbridge_transactions_open";
+const TRANSACTIONS_OVERDUE: &str = "liftbridge_transactions_overdue";
+const TRANSACTION_OLDEST: &str = "liftbridge_transaction_oldest_seconds";
+
+/// The gauges of transactions that are open or still lack markers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TransactionGauges {
+    pub(crate) open_count: u64,
+    /// Those whose time-out has had no effect.
+    pub(crate) overdue_count: u64,
+    pub(crate) age_max: Duration,
+}
 
 /// The gauges of one stream.
 #[derive(Clone, Copy, Debug)]
@@ -153,6 +165,19 @@ pub(crate) fn show_lags(MeasuredLags { lags, is_partial, .. }: &MeasuredLags) {
         metrics::gauge!(GROUP_LAG, &labels).set(as_gauge(messages));
         metrics::gauge!(GROUP_LAG_SECONDS, &labels).set(time.as_secs_f64());
     }
+}
+
+/// Shows the transactions that this server coordinates, to the recorder of one scrape.
+pub(crate) fn show_transactions(gauges: &TransactionGauges) {
+    let open = "Transactions coordinated here that are open or still lack markers.";
+    metrics::describe_gauge!(TRANSACTIONS_OPEN, Unit::Count, open);
+    let overdue = "Transactions coordinated here that have not ended 30 seconds after their time-out.";
+    metrics::describe_gauge!(TRANSACTIONS_OVERDUE, Unit::Count, overdue);
+    let oldest = "Age of the oldest open transaction coordinated here; 0 without one.";
+    metrics::describe_gauge!(TRANSACTION_OLDEST, Unit::Seconds, oldest);
+    metrics::gauge!(TRANSACTIONS_OPEN).set(as_gauge(gauges.open_count));
+    metrics::gauge!(TRANSACTIONS_OVERDUE).set(as_gauge(gauges.overdue_count));
+    metrics::gauge!(TRANSACTION_OLDEST).set(gauges.age_max.as_secs_f64());
 }
 
 /// Shows the disk and the feature level, to the recorder of one scrape.

@@ -95,6 +95,7 @@ impl AdminCalls<'_> {
             .flatten()
             .chain(storage.shortages.iter().map(ToString::to_string))
             .chain(storage.full_tables)
+            .chain(storage.transaction_trouble)
             .chain(of_archive)
             .collect()
     }

@@ -41,6 +41,7 @@ impl Node {
             full_disk: self.replicas.host.full_disk(),
             shortages: self.replicas.host.shortages(),
             full_tables: self.shared_tables.lines(),
+            transaction_trouble: self.transaction_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
             offline_count,

@@ -7,10 +7,12 @@ use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Rejection};
 use liftbridge_partition::{Partition, StartPosition};
+use liftbridge_transactions::ListNames;
 use liftbridge_types::Offset;
 
 use crate::broker::AdminCalls;
 use crate::errors::{NotAgreed, TrimError};
+use crate::publish::producer_of;
 use crate::requests::{TrimPartition, TrimPoint};
 
 impl AdminCalls<'_> {
@@ -39,9 +41,23 @@ impl AdminCalls<'_> {
             self.resume_to_look_up(&partition).await?;
         }
         let start = first_kept(&replica, before).await?;
+        self.check_decided(&replica, start).await?;
         let command = Command::TrimPartition(metadata::TrimPartition { partition, start });
         self.broker.reach(command).await.map_err(refused)?;
         Ok(replica.status().log_start)
+    }
+
+    /// A transaction that commits later must still have all its messages.
+    async fn check_decided(self, replica: &Partition, start: Offset) -> Result<(), TrimError> {
+        let decided_end = replica.status().decided.decided_end;
+        if start <= decided_end {
+            return Ok(());
+        }
+        let name = match replica.open_transactions().first() {
+            Some(oldest) => self.name_of(producer_of(oldest).id, &ListNames::default()).await,
+            None => None,
+        };
+        Err(TrimError::NotDecided { decided_end, name: name.map(|it| it.name) })
     }
 
     /// Resumes a paused partition, as a publish does. Its files are needed to find the offset of a time.

@@ -40,6 +40,8 @@ pub(super) enum Progress {
     Partly,
     /// The leader does not know yet what is committed.
     NotReady,
+    /// A backup waits for the end of a transaction.
+    HeldBack,
 }
 
 /// The partitions led here, without mounted ones.
@@ -57,7 +59,7 @@ pub(super) fn led_here(node: &Node) -> Vec<Led> {
 impl Led {
     /// The end of the messages that a regular round uploads.
     pub(super) fn regular_goal(&self, node: &Node, segments: &[SegmentSummary]) -> Offset {
-        let (settings, committed) = (&self.stream.settings, self.replica.published_state().seen().high_watermark);
+        let (settings, committed) = (&self.stream.settings, self.replica.published_state().seen().decided.decided_end);
         match settings.tiered {
             true if node.replicas.archive.config.uploads_newest || settings.compact_enabled => committed,
             true => segments.last().map_or(Offset::ZERO, |newest| newest.offsets.start.min(committed)),
@@ -92,7 +94,13 @@ impl Led {
             round.trouble.get_or_insert_with(|| "a partition is offline, so it is not uploaded".to_owned());
         }
         let regular = self.regular_goal(node, &log.as_ref().map(LedLog::segments).unwrap_or_default());
+        let is_first_look = self.goal.is_none();
         let goal = *self.goal.get_or_insert(if orders.is_backup { seen.high_watermark } else { regular });
+        let is_held_back = orders.is_backup && seen.decided.decided_end < goal;
+        if is_held_back && is_first_look {
+            tracing::info!(stream = %name.stream, partition = %name.partition, offset = %seen.decided.decided_end,
+                    "a backup waits for an open transaction: `liftbridge-admin partitions explain` names it");
+        }
         let lack = lack_of_key(node, &agreed);
         let is_held = settings.encryption && lack.is_some();
         if is_held && has_news {
@@ -118,7 +126,8 @@ impl Led {
             damaged: if is_held { &none } else { &orders.damaged },
             now: node.replicas.clock.now(),
         };
-        Ok(if round.add(&job).await? { Progress::Partly } else { Progress::Done })
+        let at_end = if is_held_back { Progress::HeldBack } else { Progress::Done };
+        Ok(if round.add(&job).await? { Progress::Partly } else { at_end })
     }
 
     fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition, Arc<Stream>)> {
@@ -157,7 +166,7 @@ struct LedLog {
 
 impl LeaderLog for LedLog {
     fn committed(&self) -> Range<Offset> {
-        self.view.log_start()..self.replica.published_state().seen().high_watermark
+        self.view.log_start()..self.replica.published_state().seen().decided.decided_end
     }
 
     fn segments(&self) -> Vec<SegmentSummary> {

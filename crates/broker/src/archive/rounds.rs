@@ -26,6 +26,8 @@ const PROBE_INTERVAL: Duration = Duration::from_hours(1);
 const BUSY_BYTES_MIN: u64 = 1024 * 1024;
 /// How long a requested round waits for new leaders.
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
+/// How much longer a backup waits for a transaction. No other round runs meanwhile.
+const TRANSACTION_PATIENCE: Duration = Duration::from_mins(16);
 
 /// The state of the task.
 struct Uploader {
@@ -183,7 +185,11 @@ async fn upload(
                         .get_or_insert_with(|| "a leader waits for its replicas, so it cannot upload".to_owned());
                     continue;
                 }
-                Progress::NotReady => {}
+                Progress::HeldBack if Instant::now() > patience_end + TRANSACTION_PATIENCE => {
+                    round.trouble.get_or_insert_with(|| "a transaction stays open: see `transactions list`".to_owned());
+                    continue;
+                }
+                Progress::NotReady | Progress::HeldBack => {}
                 Progress::Partly => is_waiting = false,
             }
             open.push(led);

@@ -124,6 +124,7 @@ fn reading(stream: &str, partition: i32) -> Subscribe {
         resume: false,
         read_isr_replica: false,
         group: None,
+        isolation: crate::Isolation::default(),
     }
 }
 

@@ -112,6 +112,17 @@ pub enum TrimError {
         /// The end of the committed records.
         high_watermark: Offset,
     },
+    /// Some records before the offset are in an open transaction, or behind one.
+    #[error(
+        "{} is open from offset {decided_end}: remove less, or wait for its end",
+        name.as_ref().map_or("a transaction".to_owned(), |name| format!("the transaction `{}`", name.escape_debug()))
+    )]
+    NotDecided {
+        /// The first offset of the oldest open transaction.
+        decided_end: Offset,
+        /// Its name, if its coordinator has answered.
+        name: Option<String>,
+    },
     /// The time could not be turned into an offset.
     #[error("cannot find the first message of that time: {0}")]
     Lookup(SubscribeError),
@@ -126,6 +137,7 @@ classes!(TrimError, metadata Metadata {
     Self::NoLeader => Unavailable.because("no-leader"),
     Self::NotLeader { .. } => NotLeader.because("not-leader"),
     Self::NotCommitted { .. } => Invalid.because("beyond-end"),
+    Self::NotDecided { .. } => WrongState.because("transaction-open"),
     Self::Lookup(cause) => cause.class(),
 });
 

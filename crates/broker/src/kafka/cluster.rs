@@ -38,6 +38,11 @@ pub enum AdvertiseError {
 }
 
 impl KafkaCalls<'_> {
+    /// The cluster's feature level. It decides which requests clients are offered.
+    pub fn feature_level(self) -> u32 {
+        self.node.member.metadata.state().feature_level()
+    }
+
     /// Tells the cluster where Kafka's clients reach this server. No Kafka batch may be published before this succeeds.
     ///
     /// # Errors

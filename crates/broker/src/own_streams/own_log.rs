@@ -150,6 +150,7 @@ mod tests {
                     member: None,
                     connection_id: None,
                     owner: None,
+                    producer: None,
                 },
                 &ada,
             ))

@@ -10,7 +10,11 @@ use liftbridge_groups::cursors::{
 use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChanges};
 use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
-use liftbridge_types::{GroupId, Offset, PartitionId, StreamId};
+use liftbridge_transactions::{
+    ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant, Producer,
+    Serial, Standing, TransactionError,
+};
+use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId};
 
 use crate::access_follower::AccessStanding;
 use crate::reports::{CommittedRanges, GroupStream, ServerReport};
@@ -83,6 +87,24 @@ pub struct AskCommitted(pub Vec<(StreamId, PartitionId)>);
 /// Asks a server in which streams it keeps positions of consumer groups. An older release names none.
 #[derive(Clone, Copy, Debug)]
 pub struct AskGroupStreams;
+
+/// Asks the leader of some partitions whether they have committed all messages of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Prepare {
+    /// The producer of the transaction.
+    pub producer: Producer,
+    /// Each partition with the sequence of the last message there.
+    pub last_messages: Vec<(Participant, Sequence)>,
+}
+
+/// Asks the leader of some partitions to end a transaction. The answer has those that may still lack the marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteMarkers {
+    /// The decision.
+    pub marker: Marker,
+    /// The partitions.
+    pub participants: Vec<Participant>,
+}
 
 /// The result of a command that another server proposed for this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,6 +189,8 @@ macro_rules! calls {
 const MOMENT: Duration = Duration::from_millis(500);
 /// For an answer for which the other server may measure the lag of groups.
 const SURVEY: Duration = Duration::from_secs(3);
+/// For a request about a transaction. Each can be repeated, and the other server may be frozen.
+const COMMITS: Duration = Duration::from_secs(5);
 
 calls! {
     Propose(Propose) -> ProposeAnswer, |call| call.patience;
@@ -184,4 +208,12 @@ calls! {
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
     // The groups are loaded first, and then the offsets are committed.
     KafkaOffsets(KafkaOffsetChanges) -> Result<(), KafkaGroupsError>, |_| Duration::from_secs(8);
+    OpenName(OpenName) -> Result<Producer, TransactionError>, |_| COMMITS;
+    JoinTransaction(JoinTransaction) -> Result<Serial, TransactionError>, |_| COMMITS;
+    EndTransaction(EndTransaction) -> Result<Ended, TransactionError>, |_| COMMITS;
+    TransactionStanding(Standing) -> Result<Option<Marker>, TransactionError>, |_| COMMITS;
+    ListNames(ListNames) -> Result<Vec<Name>, TransactionError>, |_| COMMITS;
+    ChangeName(ChangeName) -> Result<(), TransactionError>, |_| COMMITS;
+    Prepare(Prepare) -> Result<bool, TransactionError>, |_| COMMITS;
+    WriteMarkers(WriteMarkers) -> Vec<Participant>, |_| COMMITS;
 }

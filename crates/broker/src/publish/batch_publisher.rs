@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_commitlog::EncodedBatch;
+use liftbridge_commitlog::{BatchRole, EncodedBatch};
 use liftbridge_partition::{
-    BatchOrder, CheckedBatch, Handover, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy, cost_bytes,
+    BatchOrder, CheckedBatch, Handover, Producer, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy,
+    cost_bytes,
 };
 use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
@@ -29,6 +30,8 @@ pub struct BatchPublisher {
     sender: Option<Owner>,
     order: BatchOrder,
     tells_others: bool,
+    /// See [`Self::only_in_added_partitions`].
+    only_checks: bool,
 }
 
 /// A batch that its partition has.
@@ -57,6 +60,7 @@ impl PublishCalls<'_> {
             sender,
             order: BatchOrder::default(),
             tells_others: true,
+            only_checks: false,
         })
     }
 }
@@ -79,23 +83,42 @@ impl BatchPublisher {
         Self { tells_others: false, ..self }
     }
 
+    /// The same publisher for a client that adds each partition to its transaction before it writes there.
+    #[must_use]
+    pub fn only_in_added_partitions(self) -> Self {
+        Self { only_checks: true, ..self }
+    }
+
+    /// Has the partition join a transaction. [`Self::publish`] does that too, but partitions that join at the same time
+    /// share one write of the coordinator.
+    ///
+    /// # Errors
+    /// When the client may not write in that transaction now.
+    pub async fn join(&self, producer: Producer) -> Result<(), PublishError> {
+        self.broker.publishing().join(&self.target, producer, self.sender.as_ref(), self.only_checks).await
+    }
+
     /// Hands a batch to the partition. Waits while the server has no room for it, or while the partition is being
     /// resumed.
     ///
     /// # Errors
     /// When the partition does not accept batches here. The batch was not stored, and no later one will be.
     pub async fn publish(&self, checked: CheckedBatch, stamp: Option<Stamp>) -> Result<PublishedBatch, PublishError> {
-        let Self { broker, target, ack_policy, sender, order, tells_others } = self;
+        let Self { broker, target, ack_policy, sender, order, tells_others, .. } = self;
         // If the stream was deleted since the last batch, the client looks up its name again: there may be a new one.
         let stream = broker.node.replicas.streams.get_by_id(target.stream.id).ok_or(PublishError::NotLeader)?;
         let target = &Target { stream, ..target.clone() };
         let batch = checked.encoded();
-        if let Some((stamp, sender)) = stamp.zip(sender.as_ref()) {
+        let is_transactional = batch.role() == BatchRole::Transactional;
+        if let Some(stamp) = stamp.filter(|_| is_transactional) {
+            broker.publishing().join(target, stamp.into(), sender.as_ref(), self.only_checks).await?;
+        } else if let Some((stamp, sender)) = stamp.zip(sender.as_ref()) {
             broker.node.await_stamp(SentStamp { stamp, sender, is_kafka: batch.is_verbatim() }).await?;
         }
         target.admits(checked.writer(), *ack_policy)?;
         broker.streams().resume_all(&target.stream).await;
-        let for_others = (*tells_others && !broker.node.others(target).are_none()).then(|| batch.clone());
+        let for_others =
+            (*tells_others && !is_transactional && !broker.node.others(target).are_none()).then(|| batch.clone());
         let permit =
             broker.node.replicas.host.admission().acquire_cost(sender.as_ref(), cost_bytes(batch.bytes())).await;
         let (sender, outcome) = oneshot::channel();

@@ -46,6 +46,10 @@ impl PublishCalls<'_> {
         permit: AdmissionPermit,
         under: Option<LeaderEpoch>,
     ) {
+        // The leader has to know the client of a transaction, and a forwarded message carries no identity.
+        if request.is_transactional {
+            return reply.answer(Err(PublishError::NotLeader));
+        }
         let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
         let end =
             self.broker.end_of(if matches!(self.broker.patience, Patience::Unsaid) { PATIENCE } else { PATIENCE_MAX });

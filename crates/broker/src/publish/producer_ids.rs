@@ -45,6 +45,11 @@ pub(super) fn new_id(user: Option<&str>, naming: Naming) -> ProducerId {
     ProducerId::new(MARK | (number & !NAMED) | named).expect("the highest bit is not set")
 }
 
+/// A new id that no agreed name has. The coordinators of transactions keep their own names.
+pub(crate) fn new_unnamed_id(user: Option<&str>) -> ProducerId {
+    new_id(user, Naming::Unnamed)
+}
+
 /// `None` if the id does not tell.
 pub(super) fn naming_of(id: ProducerId) -> Option<Naming> {
     (id.get() & MARK != 0).then_some(if id.get() & NAMED == 0 { Naming::Unnamed } else { Naming::Named })

@@ -39,7 +39,7 @@ impl PublishCalls<'_> {
     /// Like [`publish`](Self::publish), and also sends the outcome of each partition that the message reaches to an
     /// inbox.
     pub async fn publish_with_acks(self, request: Authorized<Publish>, reply: PublishReply, inbox: Option<AckInbox>) {
-        if let Some(sent) = SentStamp::of(&request)
+        if let Some(sent) = SentStamp::of(&request).filter(|_| !request.request().is_transactional)
             && let Err(refusal) = self.node.await_stamp(sent).await
         {
             return reply.answer(Err(refusal));
@@ -59,6 +59,13 @@ impl PublishCalls<'_> {
             None => reply,
         };
         let reply = match request.stamp {
+            // Other receivers on the subject get nothing, because they could not take it back.
+            Some(stamp) if request.is_transactional => {
+                match self.join(&target, stamp.into(), owner.as_ref(), false).await {
+                    Ok(()) => reply,
+                    Err(refusal) => return reply.answer(Err(refusal)),
+                }
+            }
             Some(_) if self.node.others(&target).are_none() => reply,
             Some(_) => self.relay_with_ack((&target, &request), acks, reply).await,
             None if self.relay(&target, &request, acks.as_ref()).await => {
@@ -246,7 +253,7 @@ impl PublishCalls<'_> {
         let _ = resuming.await;
     }
 
-    async fn resume_again(self, partition: &Arc<LocalPartition>) -> Result<(), PublishError> {
+    pub(super) async fn resume_again(self, partition: &Arc<LocalPartition>) -> Result<(), PublishError> {
         let route = partition.route();
         let stream = self.node.replicas.streams.get(route.stream.as_str());
         let is_its_own = |stream: &Arc<LocalStream>| stream.partition(route.partition) == Some(partition);

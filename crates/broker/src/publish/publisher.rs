@@ -72,6 +72,9 @@ impl Publisher {
         if !goes_on && let Some(handed_over) = self.hand_over() {
             return Some(self.publish_after(Some(handed_over), request, reply));
         }
+        if request.request().is_transactional {
+            return self.publish_in_transaction(request, reply);
+        }
         if let Some(sent) = SentStamp::of(&request)
             && self.checked != Some((sent.stamp.producer, sent.stamp.epoch))
         {
@@ -116,6 +119,23 @@ impl Publisher {
             self.broker.node.announce(target.partition.subject(), &request);
         }
         self.burst.push(request, reply);
+        if self.burst.is_full() { self.hand_over() } else { None }
+    }
+
+    /// The first message of a transaction for a partition goes alone, because the partition has to join.
+    fn publish_in_transaction(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
+        if self.target.is_none()
+            && let Ok(target) = self.target_of(request.request())
+        {
+            self.others = self.broker.node.others(self.target.insert(target));
+        }
+        let place = self.target.as_ref().zip(request.request().stamp);
+        if !place.is_some_and(|(target, stamp)| target.has_joined(stamp.into(), request.owner())) {
+            let handed_over = self.hand_over();
+            return Some(self.publish_after(handed_over, request, reply));
+        }
+        self.burst.belongs_to(request.owner());
+        self.burst.push(with_owner(request), reply);
         if self.burst.is_full() { self.hand_over() } else { None }
     }
 

@@ -4,14 +4,19 @@ mod elsewhere;
 mod of_groups;
 mod stream;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use elsewhere::Asked;
+use liftbridge_auth::Owner;
+use liftbridge_groups::Transaction;
 use liftbridge_groups::cursors::{
     Circumstances, CursorError, CursorName, Cursors, FetchCursor, FoundCursor, SetCursor,
 };
-use liftbridge_keeper::Machine;
+use liftbridge_keeper::{KeeperError, Machine};
 use liftbridge_metadata_raft::LogIndex;
+use liftbridge_partition::{JoinTicket, Partition, PublishError};
+use liftbridge_transactions::{JoinTransaction, Participant, Producer, partition_of_id};
 use liftbridge_types::{PartitionId, group_of_cursor};
 
 use crate::broker::CursorCalls;
@@ -21,8 +26,25 @@ use crate::streams::{CURSORS, is_half_restored};
 pub(crate) use of_groups::KeptPositions;
 pub(crate) use stream::make_cursors_stream;
 
-/// How often a waiting request looks whether a restore has ended.
-const RESTORE_POLL: Duration = Duration::from_millis(20);
+/// How often a waiting request looks whether a restore or a transaction has ended.
+const POLL: Duration = Duration::from_millis(20);
+/// How long a request waits for the transaction that has its cursor.
+const TRANSACTION_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A coordinator's answer that a partition of `__cursors` is in a transaction.
+struct Joined {
+    replica: Arc<Partition>,
+    ticket: JoinTicket,
+    transaction: Transaction,
+}
+
+impl Joined {
+    /// The marker may have overtaken the answer. Its repetition would then put the position over a newer one.
+    fn unless_ended(&self) -> Result<Transaction, PublishError> {
+        self.replica.joins().join(self.ticket, self.transaction.producer, self.transaction.serial, None)?;
+        Ok(self.transaction)
+    }
+}
 
 /// The result of a request to the machine.
 struct Decided<T> {
@@ -43,13 +65,40 @@ impl CursorCalls<'_> {
     async fn set_cursor_here(self, set: SetCursor, asked: Asked) -> Result<(), CursorError> {
         let partition = self.home_of(&set.name).await?;
         let extent = self.hear_of_position(&set).await;
+        let joined = match set.producer {
+            Some(producer) => Some(Box::pin(self.join(partition, producer, set.owner.clone())).await?),
+            None => None,
+        };
         self.ask(partition, |cursors| {
             let is_unnamed = set.member.is_none() && !set.reset;
             let allowed = if is_unnamed { check_connection(cursors, &set.name, asked, partition) } else { Ok(()) };
-            let setting = |around: &Circumstances<'_>| cursors.set(&set, extent.as_ref(), around);
+            let setting = |around: &Circumstances<'_>| {
+                cursors.set(&set, joined.as_ref().map(Joined::unless_ended).transpose()?, extent.as_ref(), around)
+            };
             Decided::about(&set.name, allowed.and_then(|()| self.with_circumstances(&set.name, setting)), cursors)
         })
         .await
+    }
+
+    /// Puts a partition of `__cursors` into the producer's transaction.
+    async fn join(
+        self,
+        partition: PartitionId,
+        producer: Producer,
+        client: Option<Owner>,
+    ) -> Result<Joined, CursorError> {
+        let local = self.node.replicas.streams.get(CURSORS.name).ok_or(CursorError::NoStream)?;
+        let replica = local.partition(partition).and_then(|it| it.leading_replica()).cloned();
+        let replica = replica.ok_or_else(|| CursorError::of_keeper(KeeperError::NotLeader, partition))?;
+        let (stream, ticket) = (local.id, replica.joins().ticket());
+        let join = JoinTransaction {
+            producer,
+            client,
+            participants: vec![Participant { stream, partition }],
+            only_checks: false,
+        };
+        let serial = self.node.ask_coordinator(partition_of_id(producer.id), join).await.map_err(PublishError::from)?;
+        Ok(Joined { replica, ticket, transaction: Transaction { producer, serial } })
     }
 
     /// The position of a cursor that this broker keeps.
@@ -71,24 +120,33 @@ impl CursorCalls<'_> {
                 if reader.is_none() {
                     check_connection(cursors, &name, asked, partition)?;
                 }
-                cursors.note_asked(&name, connection_id, around);
-                Ok(FoundCursor { position: cursors.find(&name, reader.as_ref(), around)?, stream: around.stream })
+                let position = cursors.find(&name, reader.as_ref(), around)?;
+                cursors.note_asked(&name, connection_id.clone(), around);
+                Ok(FoundCursor { position, stream: around.stream })
             });
             Decided { result, waits: reader.is_some() && cursors.is_being_set(&name) }
         })
         .await
     }
 
-    /// Makes a request to the cursors in a partition of `__cursors` that this broker leads.
+    /// Makes a request to the cursors in a partition of `__cursors` that this broker leads. Repeats it for a while if
+    /// its cursor waits for a transaction.
     async fn ask<T>(
         self,
         partition: PartitionId,
-        request: impl FnOnce(&mut Cursors) -> Decided<T>,
+        request: impl Fn(&mut Cursors) -> Decided<T>,
     ) -> Result<T, CursorError> {
         let asking = async {
             let shard = self.broker.own_streams().kept(&self.node.keepers.cursors, CURSORS, partition).await?;
-            let (Decided { result, waits }, commit) = shard.apply(request).await?;
-            if waits { commit.wait().await } else { commit.skip() }.map(|()| result)
+            let mut waited = Duration::ZERO;
+            loop {
+                let (Decided { result, waits }, commit) = shard.apply(&request).await?;
+                if !matches!(result, Err(CursorError::Late { .. })) || waited >= TRANSACTION_PATIENCE {
+                    return if waits { commit.wait().await } else { commit.skip() }.map(|()| result);
+                }
+                tokio::time::sleep(POLL).await;
+                waited += POLL;
+            }
         };
         asking.await.map_err(|error| CursorError::of_keeper(error, partition))?
     }
@@ -97,7 +155,7 @@ impl CursorCalls<'_> {
     /// begins elsewhere, and its next commit replaces the restored position.
     async fn until_restored(self, stream: &str) {
         while self.broker.agreed(stream).is_some_and(|stream| is_half_restored(&stream)) {
-            tokio::time::sleep(RESTORE_POLL).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 

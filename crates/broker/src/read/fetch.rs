@@ -86,12 +86,13 @@ impl ReadCalls<'_> {
     /// Reads a partition that is led here. It never answers `NotFound`: this server may not have heard of the stream
     /// yet, and the caller learns of a deletion from its own metadata.
     pub(crate) async fn fetch_here(self, owner: Option<&Owner>, fetch: Fetch) -> Result<Fetched, FetchError> {
-        let Fetch { stream, stream_id, partition, start, goal } = fetch;
+        let Fetch { stream, stream_id, partition, start, isolation, goal } = fetch;
         let subscribe = Subscribe {
             stream: stream.as_str().to_owned(),
             partition: partition.to_wire(),
             start,
             stop: StopPosition::OnCancel,
+            isolation,
             reverse: false,
             resume: !matches!(goal, FetchGoal::Wait(_)),
             read_isr_replica: false,
@@ -117,7 +118,7 @@ impl ReadCalls<'_> {
                 tokio::time::timeout(wait.min(WAIT_MAX), reader.committed()).await.unwrap_or(Ok(()))
             }
         };
-        fetched.high_watermark = reader.partition().readable_end();
+        fetched.high_watermark = reader.readable_end();
         done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
-    Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
+    Isolation, Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
 };
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, ProducerId, StreamId};
 use tokio::sync::futures::Notified;
 
 use crate::broker::{Broker, ReadCalls};
@@ -31,6 +31,8 @@ pub struct LedPartition {
     owner: Option<Owner>,
     /// The epoch of this leadership.
     pub epoch: LeaderEpoch,
+    /// Which messages of transactions its reads get.
+    pub isolation: Isolation,
 }
 
 impl ReadCalls<'_> {
@@ -49,7 +51,14 @@ impl ReadCalls<'_> {
         })?;
         let epoch = target.partition.leadership_here().ok_or(NotLed::NotLeader)?;
         let replica = Arc::clone(target.partition.replica_for(Purpose::Answer).ok_or(NotLed::NotLeader)?);
-        Ok(LedPartition { broker: self.broker.clone(), target, replica, owner: request.owner().cloned(), epoch })
+        Ok(LedPartition {
+            broker: self.broker.clone(),
+            target,
+            replica,
+            owner: request.owner().cloned(),
+            epoch,
+            isolation: Isolation::default(),
+        })
     }
 }
 
@@ -73,6 +82,11 @@ impl LedPartition {
         self.replica.status()
     }
 
+    /// The first offset of this producer's open transaction.
+    pub fn transaction_start(&self, producer: ProducerId) -> Option<Offset> {
+        self.replica.transaction_of(producer).map(|open| open.first_offset)
+    }
+
     /// Whether the high watermark has reached everything that an earlier leader may have shown to readers.
     pub fn has_caught_up(&self) -> bool {
         let seen = self.replica.published_state().seen();
@@ -86,7 +100,7 @@ impl LedPartition {
 
     /// The end of what readers get now.
     pub fn readable_end(&self) -> Offset {
-        self.replica.readable_end()
+        self.replica.readable_end(self.isolation)
     }
 
     /// Whether there is anything to read from `start` on.
@@ -109,7 +123,9 @@ impl LedPartition {
     /// When the log cannot be read here.
     pub async fn read(&self, start: Offset, bytes_max: usize, connection: u64) -> Result<ReadBatches, ReadFailure> {
         self.resume().await?;
-        self.replica.read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref()).await
+        self.replica
+            .read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref(), self.isolation)
+            .await
     }
 
     /// See [`Partition::wait_for_block`].
@@ -138,7 +154,7 @@ impl LedPartition {
     /// When the log cannot be read here.
     pub async fn find_by_time(&self, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
         self.resume().await?;
-        self.replica.find_by_client_time(goal).await
+        Ok(self.replica.find_by_client_time(goal).await?.filter(|found| found.offset < self.readable_end()))
     }
 
     /// See [`Partition::end_of_epoch`].

@@ -23,7 +23,7 @@ impl ReadCalls<'_> {
     pub(crate) async fn subscribe_for(
         self,
         owner: Option<&Owner>,
-        Subscribe { stream, partition, start, stop, reverse, resume, read_isr_replica, group }: Subscribe,
+        Subscribe { stream, partition, start, stop, isolation, reverse, resume, read_isr_replica, group }: Subscribe,
     ) -> Result<Subscription, SubscribeError> {
         if !self.node.member.lifecycle.is_running() {
             return Err(SubscribeError::ShuttingDown);
@@ -55,7 +55,7 @@ impl ReadCalls<'_> {
             self.broker.streams().resume(&stream, id).await.map_err(resume_refused)?;
         }
         let Some(reader) = group else {
-            return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse).await?));
+            return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse, isolation).await?));
         };
         let (start, moved_to) = match reverse {
             true => (start, None),
@@ -65,7 +65,7 @@ impl ReadCalls<'_> {
                 (StartPosition::Offset(i64::try_from(next.get()).unwrap_or(i64::MAX)), moved_to)
             }
         };
-        let subscription = replica.subscribe_for(owner, start, stop, reverse).await?;
+        let subscription = replica.subscribe_for(owner, start, stop, reverse, isolation).await?;
         let place = self.node.group_readers.take((stream.id, id), &stream.name, reader.clone())?;
         // The group may have changed while its position was looked up. If it changes after this check, the reader
         // loses its place.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_commitlog::Record;
-use liftbridge_partition::StartPosition;
+use liftbridge_partition::{Isolation, StartPosition};
 use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Subject, Timestamp};
 use thiserror::Error;
 
@@ -46,6 +46,8 @@ pub struct Fetch {
     pub partition: PartitionId,
     /// Where to read.
     pub start: StartPosition,
+    /// Which messages of transactions it gets.
+    pub isolation: Isolation,
     /// What to do there.
     pub goal: FetchGoal,
 }

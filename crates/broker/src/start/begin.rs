@@ -202,6 +202,7 @@ impl Start {
         tokio::spawn(follower.run());
         tokio::spawn(put_out_the_silent(Arc::downgrade(&node)));
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
+        tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
         tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
         tokio::spawn(make_way_when_full(Arc::downgrade(&node)));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use liftbridge_proto::api::api_client;
 use liftbridge_proto::v1::{
-    access_client, admin_client, auth_client, batches_client, operations_client, producers_client,
+    access_client, admin_client, auth_client, batches_client, operations_client, producers_client, transactions_client,
 };
 use parking_lot::Mutex;
 use tokio::net::UnixStream;
@@ -38,6 +38,8 @@ pub(crate) type ArchiveClient = liftbridge_proto::v1::archive_client::ArchiveCli
 pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
 /// The same for the service of idempotent producers and atomic batches.
 pub(crate) type ProducersClient = producers_client::ProducersClient<Transport>;
+/// The same for the service of transactions.
+pub(crate) type TransactionsClient = transactions_client::TransactionsClient<Transport>;
 /// The same for the service of rules, roles, users and quotas.
 pub(crate) type AccessClient = access_client::AccessClient<Transport>;
 /// The same for the service of logins.
@@ -70,6 +72,7 @@ services!(
     AdminClient,
     BatchesClient,
     ProducersClient,
+    TransactionsClient,
     AccessClient,
     AuthClient,
     OperationsClient,

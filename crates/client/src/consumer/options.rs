@@ -47,7 +47,8 @@ impl ConsumerOptions {
         self
     }
 
-    /// Commits only on [`Consumer::commit`](crate::Consumer::commit).
+    /// Commits only on [`Consumer::commit`](crate::Consumer::commit) and
+    /// [`Transaction::commit_with`](crate::Transaction::commit_with), and not when it closes or loses a partition.
     pub fn commit_on_request(mut self) -> Self {
         self.commit_interval = None;
         self

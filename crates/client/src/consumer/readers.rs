@@ -1,6 +1,8 @@
 //! The partitions that a consumer reads, with a subscription and a position for each. `Consumer` decides when a
 //! partition is added or given up.
 
+mod transactional;
+
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -19,6 +21,7 @@ use crate::error::{ConsumerError, CursorError, PartitionName, SubscribeError};
 use crate::groups::GroupPosition;
 use crate::retry::Patience;
 use crate::subscribe::{ReceivedMessage, Start, Subscribe, Subscription};
+use transactional::Uncommitted;
 
 /// How many partitions are subscribed to, or committed, at the same time.
 const AT_ONCE: usize = 16;
@@ -42,6 +45,8 @@ struct Reader {
     /// The offset after the last processed message, and the offset up to which this is committed.
     processed: Option<Offset>,
     committed: Option<Offset>,
+    /// The first message that was processed since the last commit.
+    first_uncommitted: Option<Offset>,
     /// Where to continue after damaged messages.
     behind_damage: Option<Offset>,
     /// The id of the stream that these positions belong to, because a deleted stream may be created again under its
@@ -53,6 +58,10 @@ struct Reader {
 }
 
 impl Reader {
+    fn has_uncommitted(&self) -> bool {
+        self.processed > self.committed
+    }
+
     /// Resets the position if the partition now ends before it. The cluster has reset the group's position already.
     fn follow_correction(&mut self) {
         let Some(from) = self.subscription.as_mut().and_then(Subscription::take_moved_to) else { return };
@@ -96,12 +105,14 @@ pub(super) struct Readers {
     last: Option<PartitionKey>,
     /// Why a partition cannot be read. Kept until the application gets the error.
     failure: Option<ConsumerError>,
+    uncommitted: Uncommitted,
 }
 
 impl Readers {
     /// Starts without any partition.
     pub(super) fn new(client: Client, membership: Membership, start: Start) -> Self {
-        Self { client, membership, start, readers: BTreeMap::new(), beginning: None, last: None, failure: None }
+        let (readers, uncommitted) = Default::default();
+        Self { client, membership, start, readers, beginning: None, last: None, failure: None, uncommitted }
     }
 
     /// The partitions that the consumer has to give up. A consumer that the group removed and that has joined again
@@ -114,7 +125,11 @@ impl Readers {
 
     /// Stops reading these partitions.
     pub(super) fn give_up(&mut self, lost: &[PartitionKey]) {
-        self.readers.retain(|key, _| !lost.contains(key));
+        for key in lost {
+            if self.readers.remove(key).is_some_and(|reader| reader.has_uncommitted()) {
+                self.uncommitted.lost = Some(key.name());
+            }
+        }
     }
 
     /// Stops reading all partitions.
@@ -158,12 +173,16 @@ impl Readers {
     }
 
     fn take_in(&mut self, key: PartitionKey, subscribed: Result<Begun, ConsumerError>, epoch: u64) {
-        let reader = self.readers.entry(key).or_default();
+        let reader = self.readers.entry(key.clone()).or_default();
         reader.epoch = epoch;
         match subscribed {
             Ok(Begun { subscription, committed, stream_id }) => {
                 if reader.stream_id != stream_id {
                     *reader = Reader { stream_id, epoch, ..Reader::default() };
+                }
+                if reader.has_uncommitted() && committed > reader.committed {
+                    // Another member has had the partition meanwhile.
+                    self.uncommitted.lost = Some(key.name());
                 }
                 reader.committed = reader.committed.max(committed);
                 reader.subscription = Some(subscription);
@@ -201,6 +220,7 @@ impl Readers {
                     Poll::Pending => continue,
                     Poll::Ready(Some(Ok(message))) => {
                         self.last = Some(key.clone());
+                        self.uncommitted.since.get_or_insert_with(std::time::Instant::now);
                         return Poll::Ready(Ok((key.clone(), message)));
                     }
                     // Another member has taken over the partition, or it is read-only and was read to its end.
@@ -235,6 +255,9 @@ impl Readers {
     /// Marks a message as processed.
     pub(super) fn finish(&mut self, key: &PartitionKey, offset: Offset) {
         if let Some(reader) = self.readers.get_mut(key) {
+            if !reader.has_uncommitted() {
+                reader.first_uncommitted = Some(offset);
+            }
             reader.processed = reader.processed.max(Some(offset.next()));
         }
     }
@@ -248,7 +271,7 @@ impl Readers {
     pub(super) fn begin_commit(&self, keys: &[PartitionKey], patience: Patience) -> Commit {
         let news = keys.iter().filter_map(|key| {
             let reader = self.readers.get(key)?;
-            let processed = reader.processed.filter(|_| reader.processed > reader.committed)?;
+            let processed = reader.processed.filter(|_| reader.has_uncommitted())?;
             let (client, member) = (self.client.clone(), self.membership.reader(reader.epoch));
             Some(commit(client, member, key.clone(), processed, reader.stream_id, patience))
         });
@@ -302,7 +325,7 @@ async fn commit(
     patience: Patience,
 ) -> Committed {
     let place = (key.0.as_str(), key.1);
-    let committed = client.commit_group_position(member, place, processed, stream_id, patience).await;
+    let committed = client.commit_group_position(member, place, processed, stream_id, None, patience).await;
     (key, processed, committed)
 }
 

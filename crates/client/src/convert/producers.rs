@@ -31,6 +31,7 @@ pub(crate) fn stamp(stamp: Stamp) -> wire::ProducerStamp {
         sequence: stamp.sequence.get(),
         after: stamp.after.map(Sequence::get),
         first: stamp.after.is_none(),
+        transactional: false,
     }
 }
 
@@ -57,7 +58,7 @@ pub(crate) fn publish_answer(ack: Option<wire::Ack>, error: Option<wire::Publish
         Code::NotFound => PublishError::NotFound { message },
         Code::Readonly => PublishError::Readonly { message },
         Code::IncorrectOffset => PublishError::IncorrectOffset,
-        Code::BadRequest => PublishError::BadRequest { message },
+        Code::BadRequest | Code::TransactionOver => PublishError::BadRequest { message },
         Code::PermissionDenied => PublishError::PermissionDenied { message },
         Code::EncryptionFailed => PublishError::EncryptionFailed { message },
         Code::Internal | Code::Unknown => PublishError::Internal { message },

@@ -20,8 +20,6 @@ use crate::error::CallError;
 use crate::idempotence::Objection;
 use crate::produce::ack::Stored;
 
-/// A call without batches ends after this time, because it takes memory in the client and in the server.
-pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a server may take to end a call after it has answered all batches.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -38,6 +36,8 @@ pub(crate) enum Unanswered {
     PartlyStored(CallError),
     /// They may be stored.
     MayBeStored(CallError),
+    /// They may be stored. The first one got no answer within this time.
+    Late(Duration),
 }
 
 /// The answer to a batch.
@@ -51,7 +51,7 @@ pub(crate) struct Appended {
 
 /// A call that its server has begun. Dropping it breaks the call off.
 pub(crate) struct AppendCall {
-    address: Address,
+    pub(super) address: Address,
     partition: PartitionId,
     /// What the next request says besides its batch. Only the first one names the partition.
     naming: v1::AppendRequest,
@@ -87,7 +87,7 @@ impl AppendCall {
     }
 
     /// Sends a batch. `stamp` is the stamp in its header, with the message that the batch has to follow.
-    pub(crate) fn send(&mut self, batch: Bytes, stamp: Option<Stamp>) {
+    pub(super) fn send(&mut self, batch: Bytes, stamp: Option<Stamp>) {
         let after = stamp.and_then(|stamp| stamp.after).map(Sequence::get);
         let first = stamp.is_some() && after.is_none();
         // If the call is over, the next answer says why.
@@ -95,7 +95,7 @@ impl AppendCall {
     }
 
     /// The answer to the oldest batch without one, or the end of the call. Cancel safe.
-    pub(crate) async fn answer(&mut self) -> Result<Appended, Unanswered> {
+    pub(super) async fn answer(&mut self) -> Result<Appended, Unanswered> {
         let status = match self.answers.message().await {
             Ok(Some(v1::AppendResponse { base_offset, append_time, copies, synced, duplicate, duplicate_id })) => {
                 let (offset, time) = (Offset::new(base_offset), Timestamp::from_nanos(append_time));
@@ -119,7 +119,7 @@ impl AppendCall {
     }
 
     /// Ends a call whose batches are all answered. Servers close a connection on which too many calls are broken off.
-    pub(crate) fn finish(self) {
+    pub(super) fn finish(self) {
         let Self { requests, mut answers, .. } = self;
         drop(requests);
         tokio::spawn(async move { drop(timeout(END_TIME_MAX, answers.message()).await) });

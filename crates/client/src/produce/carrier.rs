@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use liftbridge_proto::api as wire;
 use liftbridge_types::AckPolicy;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::Code;
 use tracing::debug;
 
 use crate::cluster::{Address, Read};
 use crate::error::{CallError, PublishError, RouteError};
 use crate::idempotence::{Objection, Repair, Sequencer};
-use crate::produce::append_call::{AppendCall, Appended, IDLE_TIME_MAX, Unanswered};
+use crate::produce::append_call::{AppendCall, Appended, Unanswered};
 use crate::produce::encoded::Encoded;
 use crate::produce::line::{Due, Line};
+use crate::produce::sender::{BatchSource, BatchTry, Broken, Sender};
 use crate::retry::Pauses;
 
 /// How many batches of one call a server reads before it has answered the first.
@@ -52,7 +53,7 @@ enum CallEnd {
 /// The batches that have no answer yet, in their order, and what a line remembers between its calls.
 #[derive(Default)]
 struct Batches {
-    /// Sent on the present call.
+    /// Left over by the last call.
     under_way: VecDeque<Encoded>,
     /// To be sent again, before any later one.
     again: VecDeque<Encoded>,
@@ -75,6 +76,10 @@ pub(super) async fn run(line: Arc<Line>) {
             let Some(batch) = line.next_batch(Due::AtOnce).await else { return };
             batches.again.push_back(Encoded::new(batch));
         }
+        if let Some(failure) = line.shared.transaction_failure.get() {
+            batches.again.drain(..).for_each(|batch| line.fail(batch, failure));
+            continue;
+        }
         let address = line.leader().await;
         let end = match &address {
             Ok(address) => line.call(address, &mut batches, &mut pauses).await,
@@ -82,7 +87,7 @@ pub(super) async fn run(line: Arc<Line>) {
         };
         if line.after(end, &mut batches) {
             // The leader may have changed, or the stream may be a new one of the same name.
-            router.cache().forget_stream(&line.shared.stream);
+            router.cache().forget_stream(&line.stream);
             if let Ok(address) = &address {
                 router.turn_away_from(address);
             }
@@ -96,7 +101,7 @@ impl Line {
     /// The address of the leader. Lines ask one after the other, because one answer has the leaders of all of them.
     async fn leader(&self) -> Result<Address, RouteError> {
         let _turn = timeout(LOOKUP_WAIT_MAX, self.shared.lookup.lock()).await;
-        self.shared.router.read_address(&self.shared.stream, self.partition, Read::Leader).await
+        self.shared.router.read_address(&self.stream, self.partition, Read::Leader).await
     }
 
     /// Makes one call. It lasts until no batch has come for a while, or until one of them is not stored.
@@ -106,8 +111,9 @@ impl Line {
             AckPolicy::All => wire::AckPolicy::All,
             AckPolicy::Leader | AckPolicy::None => wire::AckPolicy::Leader,
         };
-        if ack_policy == wire::AckPolicy::All && batches.sequencer.is_none() {
-            match self.shared.identity.sequencer(&self.shared.stream, self.partition).await {
+        let is_transactional = batches.again.front().is_some_and(|batch| batch.is_transactional);
+        if ack_policy == wire::AckPolicy::All && batches.sequencer.is_none() && !is_transactional {
+            match self.shared.identity.sequencer(&self.stream, self.partition).await {
                 Ok(sequencer) => batches.sequencer = sequencer,
                 Err(cause) => return CallEnd::NotStored(cause),
             }
@@ -116,80 +122,17 @@ impl Line {
         // The first time may not be enough for the first connection to a broker that is far away.
         let time = router.limits().append_begin_timeout.saturating_mul(batches.failures.saturating_add(1));
         let time = time.min(router.limits().connect_timeout);
-        let mut call =
-            match AppendCall::begin(router, address, (&self.shared.stream, self.partition), ack_policy, time).await {
-                Ok(call) => call,
-                Err(cause) => return end_before_begin(cause, batches.has_stored),
-            };
-        let end = self.converse(&mut call, batches, pauses).await;
-        if matches!(end, CallEnd::Finished) {
-            call.finish();
-        }
-        end
-    }
-
-    async fn converse(&self, call: &mut AppendCall, batches: &mut Batches, pauses: &mut Pauses) -> CallEnd {
-        let ack_timeout = self.shared.router.limits().ack_timeout.min(ACK_TIMEOUT_MAX);
-        let Batches { under_way, again, sequencer, has_stored, failures } = batches;
-        // When the leader last answered, or got a batch while it owed no answer.
-        let mut heard_at = Instant::now();
-        let (mut under_way_bytes, mut has_ended) = (0, false);
-        while !(has_ended && under_way.is_empty()) {
-            let has_room = under_way.len() < UNDER_WAY_MAX && under_way_bytes < self.shared.options.in_flight_bytes;
-            let is_crowded = self.shared.unsettled.load(Ordering::Relaxed) >= UNSETTLED_SMALL_MAX;
-            let (due, patience) = match under_way.len() {
-                0 => (Due::AtOnce, IDLE_TIME_MAX),
-                1..UNDER_WAY_SMALL_MAX if !is_crowded => (Due::AfterLinger, ack_timeout),
-                _ => (Due::WhenFull, ack_timeout),
-            };
-            tokio::select! {
-                biased;
-                answer = call.answer() => match answer {
-                    Ok(appended) => {
-                        heard_at = Instant::now();
-                        if let Some(batch) = under_way.pop_front() {
-                            under_way_bytes -= batch.bytes();
-                            self.acknowledge(&batch, sequencer.as_ref(), appended);
-                        }
-                        pauses.reset();
-                        (*has_stored, *failures) = (true, 0);
-                    }
-                    Err(unanswered) => return unanswered.into(),
-                },
-                next = self.next(again, due), if has_room && !has_ended => match next {
-                    Some(mut batch) => {
-                        if under_way.is_empty() {
-                            heard_at = Instant::now();
-                        }
-                        let (bytes, stamp) = batch.next_try(sequencer.as_ref(), self.shared.options.compression);
-                        call.send(bytes, stamp);
-                        under_way_bytes += batch.bytes();
-                        under_way.push_back(batch);
-                    }
-                    None => has_ended = true,
-                },
-                () = sleep_until(heard_at + patience) => match under_way.is_empty() {
-                    true => break,
-                    false => return CallEnd::Unknown(PublishError::AckTimeout { after: ack_timeout }),
-                },
-            }
-        }
-        CallEnd::Finished
-    }
-
-    /// The next batch to send. Cancel safe.
-    async fn next(&self, again: &mut VecDeque<Encoded>, due: Due) -> Option<Encoded> {
-        match again.pop_front() {
-            Some(batch) => Some(batch),
-            None => self.next_batch(due).await.map(Encoded::new),
-        }
-    }
-
-    fn acknowledge(&self, batch: &Encoded, sequencer: Option<&Sequencer>, appended: Appended) {
-        if let Some((sequencer, stamp)) = sequencer.zip(batch.stamp) {
-            sequencer.settle(stamp.sequence, batch.count, !appended.is_duplicate_id);
-        }
-        self.settle(&batch.fate, batch.held_bytes, Ok(appended.first));
+        let call = match AppendCall::begin(router, address, (&self.stream, self.partition), ack_policy, time).await {
+            Ok(call) => call,
+            Err(cause) => return end_before_begin(cause, batches.has_stored),
+        };
+        let bytes_max = self.shared.options.in_flight_bytes;
+        // An open transaction holds readers back, so it does not wait for the ack timeout.
+        let sender = Sender { router, batches_max: UNDER_WAY_MAX, bytes_max, leaves_silent_leader: is_transactional };
+        let carried = sender.carry(call, LineSource { line: self, batches, pauses }).await;
+        let Err(Broken { why, batches: unanswered }) = carried else { return CallEnd::Finished };
+        batches.under_way = unanswered;
+        why.into()
     }
 
     /// Decides about the batches without an answer. Returns whether to pause before the next call.
@@ -197,7 +140,9 @@ impl Line {
         let Batches { under_way, again, sequencer, failures, .. } = batches;
         let (error, needs_pause) = match end {
             CallEnd::Finished => return false,
-            CallEnd::PartlyStored(_) if under_way.front().is_some_and(|batch| batch.count > 1) => {
+            CallEnd::PartlyStored(_)
+                if under_way.front().is_some_and(|batch| batch.count > 1 && !batch.is_transactional) =>
+            {
                 let parts = under_way.pop_front().map(Encoded::split).unwrap_or_default();
                 put_back(under_way, again);
                 put_back(&mut parts.into(), again);
@@ -227,7 +172,7 @@ impl Line {
                 (error, true)
             }
         };
-        debug!(stream = %self.shared.stream, partition = %self.partition, %error, count = under_way.len(), "an append call is over");
+        debug!(stream = %self.stream, partition = %self.partition, %error, count = under_way.len(), "an append call is over");
         put_back(under_way, again);
         let is_given_up = |batch: &mut Encoded| batch.began_at.elapsed() >= self.shared.options.give_up_after;
         while needs_pause && let Some(batch) = again.pop_front_if(is_given_up) {
@@ -241,6 +186,8 @@ impl Line {
         let Some(first) = batches.front_mut() else { return };
         let repair = match sequencer.zip(first.stamp) {
             Some((sequencer, stamp)) => sequencer.on_objection(stamp, objection),
+            // A repair would go on behind lost messages, and the transaction would commit without them.
+            None if first.is_transactional => Repair::Fail(PublishError::behind_refused()),
             None => Repair::Fail(objection.without_stamp()),
         };
         let error = match repair {
@@ -267,7 +214,50 @@ impl Line {
 
     /// Gives a batch up. If it may be stored since an earlier try, its publishers hear that.
     fn fail(&self, batch: Encoded, error: &PublishError) {
+        if batch.is_transactional {
+            self.shared.transaction_failure.get_or_init(|| error.clone());
+        }
         self.settle(&batch.fate, batch.held_bytes, Err(error.clone().or_doubt(batch.doubt)));
+    }
+}
+
+/// A line during one call.
+struct LineSource<'a> {
+    line: &'a Line,
+    batches: &'a mut Batches,
+    pauses: &'a mut Pauses,
+}
+
+impl BatchSource for LineSource<'_> {
+    type Kept = Encoded;
+
+    async fn next(&mut self, under_way_count: usize) -> Option<BatchTry<Encoded>> {
+        let shared = &self.line.shared;
+        let due = match under_way_count {
+            0 => Due::AtOnce,
+            1..UNDER_WAY_SMALL_MAX if shared.unsettled.load(Ordering::Relaxed) < UNSETTLED_SMALL_MAX => {
+                Due::AfterLinger
+            }
+            _ => Due::WhenFull,
+        };
+        let batch = match self.batches.again.pop_front() {
+            Some(batch) => batch,
+            None => Encoded::new(self.line.next_batch(due).await?),
+        };
+        Some(batch.next_try(self.batches.sequencer.as_ref(), shared.options.compression))
+    }
+
+    fn deadline(&self, _: &Encoded, heard_at: Instant) -> Instant {
+        heard_at + self.line.shared.router.limits().ack_timeout.min(ACK_TIMEOUT_MAX)
+    }
+
+    fn acknowledge(&mut self, batch: Encoded, appended: Appended) {
+        if let Some((sequencer, stamp)) = self.batches.sequencer.as_ref().zip(batch.stamp) {
+            sequencer.settle(stamp.sequence, batch.count, !appended.is_duplicate_id);
+        }
+        self.line.settle(&batch.fate, batch.held_bytes, Ok(appended.first));
+        self.pauses.reset();
+        (self.batches.has_stored, self.batches.failures) = (true, 0);
     }
 }
 
@@ -295,6 +285,7 @@ impl From<Unanswered> for CallEnd {
             Unanswered::Refused(cause) => Self::Refused(refusal(cause)),
             Unanswered::Objected(objection) => Self::Objected(objection),
             Unanswered::PartlyStored(cause) => Self::PartlyStored(PublishError::Refused(cause)),
+            Unanswered::Late(after) => Self::Unknown(PublishError::AckTimeout { after }),
             Unanswered::MayBeStored(cause) => Self::Unknown(PublishError::OutcomeUnknown { cause }),
         }
     }

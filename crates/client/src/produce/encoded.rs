@@ -12,6 +12,7 @@ use crate::error::PublishError;
 use crate::idempotence::Sequencer;
 use crate::produce::ack::{Fate, Outcome};
 use crate::produce::line::Batch;
+use crate::produce::sender::BatchTry;
 
 thread_local! {
     /// Compresses the batches of all partitions. A compressor is expensive to make, and may take megabytes.
@@ -26,6 +27,8 @@ pub(super) struct Encoded {
     pub(super) count: u32,
     /// The stamp of its last try, if it is idempotent.
     pub(super) stamp: Option<Stamp>,
+    /// Whether it is part of a transaction. All its tries have the same stamp then.
+    pub(super) is_transactional: bool,
     pub(super) fate: Arc<Fate>,
     /// What its outcome gives back to the producer's memory. Of the parts of a batch only the last one has this.
     pub(super) held_bytes: Option<usize>,
@@ -36,13 +39,15 @@ pub(super) struct Encoded {
 }
 
 impl Encoded {
-    pub(super) fn new(Batch { records, fate, held_bytes, began_at }: Batch) -> Self {
+    pub(super) fn new(Batch { mut records, fate, held_bytes, began_at, transaction }: Batch) -> Self {
+        records.set_transactional(transaction.is_some());
         let (count, held_bytes) = (records.record_count(), Some(held_bytes));
         Self {
             records: Some(records),
             bytes: Bytes::new(),
             count,
-            stamp: None,
+            stamp: transaction,
+            is_transactional: transaction.is_some(),
             fate,
             held_bytes,
             began_at,
@@ -50,17 +55,8 @@ impl Encoded {
         }
     }
 
-    /// Its size after the first try.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
     /// The batch and the stamp for the next try. Call this in the order in which the batches are sent.
-    pub(super) fn next_try(
-        &mut self,
-        sequencer: Option<&Sequencer>,
-        compression: Compression,
-    ) -> (Bytes, Option<Stamp>) {
+    pub(super) fn next_try(mut self, sequencer: Option<&Sequencer>, compression: Compression) -> BatchTry<Self> {
         // A batch that was encoded without a stamp stays without one.
         if let Some(sequencer) = sequencer.filter(|_| self.records.is_some() || self.stamp.is_some()) {
             self.stamp = Some(sequencer.stamp(self.stamp.map(|last| last.sequence), self.count));
@@ -68,7 +64,7 @@ impl Encoded {
         if let Some(records) = self.records.take() {
             self.bytes = encode(records, self.stamp, compression);
         }
-        (self.bytes.clone(), self.stamp)
+        BatchTry { bytes: self.bytes.clone(), stamp: self.stamp, kept: self }
     }
 
     /// Whether all its messages have ids. Only after the first try.

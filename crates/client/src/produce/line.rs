@@ -1,18 +1,18 @@
 //! The way of messages into one partition: they are gathered in an open batch until the task of `carrier` takes it.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use liftbridge_commitlog::BatchBuilder;
-use liftbridge_types::PartitionId;
+use liftbridge_types::{PartitionId, Sequence, Stamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Router;
 use crate::error::PublishError;
-use crate::idempotence::Identity;
+use crate::idempotence::{Identity, Losses};
 use crate::produce::ack::{Fate, Outcome, PendingAck, Stored};
 use crate::produce::carrier;
 use crate::produce::memory::Memory;
@@ -31,7 +31,6 @@ const MEMORY_STEP_DIVISOR: usize = 8;
 /// What the lines of one producer share.
 pub(super) struct Shared {
     pub(super) router: Arc<Router>,
-    pub(super) stream: String,
     pub(super) options: Options,
     pub(super) memory: Memory,
     pub(super) identity: Identity,
@@ -39,11 +38,23 @@ pub(super) struct Shared {
     pub(super) unsettled: AtomicUsize,
     /// Held by the line that asks for the leaders.
     pub(super) lookup: tokio::sync::Mutex<()>,
+    /// The first error of a transactional batch. No line begins another call after it.
+    pub(super) transaction_failure: OnceLock<PublishError>,
+}
+
+impl Shared {
+    pub(super) fn new(router: &Arc<Router>, options: Options) -> Arc<Self> {
+        let (router, memory) = (Arc::clone(router), Memory::new(options.memory_bytes));
+        let identity = Identity::unnamed(Arc::clone(&router), Losses::default());
+        let (unsettled, lookup, transaction_failure) = Default::default();
+        Arc::new(Self { router, options, memory, identity, unsettled, lookup, transaction_failure })
+    }
 }
 
 /// The line to one partition.
 pub(super) struct Line {
     pub(super) shared: Arc<Shared>,
+    pub(super) stream: String,
     pub(super) partition: PartitionId,
     gathered: Mutex<Gathered>,
     /// Notified when there may be a batch to take.
@@ -69,6 +80,8 @@ struct Gathered {
     settled: u64,
     /// Whether no more messages come.
     has_ended: bool,
+    /// The stamp of the next batch, while the line is in a transaction.
+    transaction: Option<Stamp>,
 }
 
 /// Messages that are stored together.
@@ -79,6 +92,8 @@ pub(super) struct Batch {
     pub(super) held_bytes: usize,
     /// When it got its first message.
     pub(super) began_at: Instant,
+    /// Its stamp, if it is part of a transaction.
+    pub(super) transaction: Option<Stamp>,
 }
 
 /// When the open batch is sent.
@@ -90,9 +105,10 @@ pub(super) enum Due {
 }
 
 impl Line {
-    pub(super) fn new(shared: Arc<Shared>, partition: PartitionId) -> Arc<Self> {
+    pub(super) fn new(shared: &Arc<Shared>, stream: &str, partition: PartitionId) -> Arc<Self> {
+        let (shared, stream) = (Arc::clone(shared), stream.to_owned());
         let (ready, settled, room_bytes) = (Notify::new(), Notify::new(), AtomicUsize::new(0));
-        Arc::new(Self { shared, partition, gathered: Mutex::default(), ready, room_bytes, settled })
+        Arc::new(Self { shared, stream, partition, gathered: Mutex::default(), ready, room_bytes, settled })
     }
 
     /// Whether this message would go into a batch that has messages already.
@@ -151,7 +167,13 @@ impl Line {
         }
         gathered.begun += 1;
         self.shared.unsettled.fetch_add(1, Ordering::Relaxed);
-        gathered.open.insert(Batch { records, fate: Arc::default(), held_bytes: 0, began_at: Instant::now() })
+        gathered.open.insert(Batch {
+            records,
+            fate: Arc::default(),
+            held_bytes: 0,
+            began_at: Instant::now(),
+            transaction: gathered.transaction,
+        })
     }
 
     /// Takes memory for a further message of the open batch.
@@ -166,6 +188,7 @@ impl Line {
 
     fn close_batch(&self, gathered: &mut Gathered) -> Option<Batch> {
         let batch = gathered.open.take()?;
+        gathered.transaction = batch.transaction.map(|stamp| stamp.plus(batch.records.record_count()));
         (gathered.last_bytes, gathered.needed_bytes) = (batch.records.bytes(), 0);
         self.room_bytes.store(0, Ordering::Relaxed);
         Some(batch)
@@ -219,6 +242,21 @@ impl Line {
             }
             settled.await;
         }
+    }
+
+    /// Makes the next messages part of the transaction with this first stamp, unless the line is in it already.
+    pub(super) fn enter_transaction(&self, first: Stamp) {
+        self.gathered.lock().transaction.get_or_insert(first);
+    }
+
+    /// Sends the open batch at once. Returns the last sequence of the transaction, if it has messages here.
+    pub(super) fn leave_transaction(&self) -> Option<Sequence> {
+        let mut gathered = self.gathered.lock();
+        if let Some(last) = self.close_batch(&mut gathered) {
+            gathered.full.push_back(last);
+            self.ready.notify_one();
+        }
+        gathered.transaction.take()?.after
     }
 
     /// No more messages come. The task ends after the last batch.

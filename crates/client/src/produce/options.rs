@@ -1,17 +1,13 @@
 //! How a producer of batches is set up.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use liftbridge_types::{AckPolicy, Compression};
 
 use crate::client::Client;
 use crate::error::PublishError;
-use crate::idempotence::{Identity, Losses};
 use crate::produce::StreamProducer;
 use crate::produce::line::{Line, Shared};
-use crate::produce::memory::Memory;
 
 /// Longer times count as this one.
 const TIME_MAX: Duration = Duration::from_hours(24);
@@ -28,6 +24,23 @@ pub(super) struct Options {
     pub(super) compression: Compression,
     pub(super) give_up_after: Duration,
     pub(super) repeats: bool,
+    pub(super) memory_bytes: usize,
+}
+
+impl Options {
+    /// The defaults.
+    pub(super) fn of(client: &Client) -> Self {
+        Self {
+            batch_bytes: 256 * 1024,
+            in_flight_bytes: 8 * 1024 * 1024,
+            linger: Duration::from_millis(5),
+            ack_policy: AckPolicy::All,
+            compression: client.router().limits().compression,
+            give_up_after: Duration::from_mins(2),
+            repeats: false,
+            memory_bytes: 32 * 1024 * 1024,
+        }
+    }
 }
 
 /// Sets up a [`StreamProducer`].
@@ -36,22 +49,12 @@ pub(super) struct Options {
 pub struct StreamProducerBuilder {
     client: Client,
     stream: String,
-    memory_bytes: usize,
     options: Options,
 }
 
 impl StreamProducerBuilder {
     pub(super) fn new(client: Client, stream: String) -> Self {
-        let options = Options {
-            batch_bytes: 256 * 1024,
-            in_flight_bytes: 8 * 1024 * 1024,
-            linger: Duration::from_millis(5),
-            ack_policy: AckPolicy::All,
-            compression: client.router().limits().compression,
-            give_up_after: Duration::from_mins(2),
-            repeats: false,
-        };
-        Self { client, stream, memory_bytes: 32 * 1024 * 1024, options }
+        Self { options: Options::of(&client), client, stream }
     }
 
     /// The size at which a batch is full. A larger message is a batch of its own. Default: 256 KiB, at most 1 MiB.
@@ -92,7 +95,7 @@ impl StreamProducerBuilder {
 
     /// The most bytes of messages without an outcome. Beyond it [`StreamProducer::send`] waits. Default: 32 MiB.
     pub fn memory(mut self, bytes: usize) -> Self {
-        self.memory_bytes = bytes.max(1);
+        self.options.memory_bytes = bytes.max(1);
         self
     }
 
@@ -114,15 +117,12 @@ impl StreamProducerBuilder {
     /// # Errors
     /// When there is no such stream, or no broker answers.
     pub async fn build(self) -> Result<StreamProducer, PublishError> {
-        let Self { client, stream, memory_bytes, options } = self;
+        let Self { client, stream, options } = self;
         let router = client.router();
         let found = router.stream_of_any_broker(&stream).await.map_err(|cause| PublishError::NotSent { cause })?;
         let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
-        let (router, memory) = (Arc::clone(router), Memory::new(memory_bytes));
-        let (unsettled, lookup) = (AtomicUsize::new(0), tokio::sync::Mutex::new(()));
-        let identity = Identity::unnamed(Arc::clone(&router), Losses::default());
-        let shared = Arc::new(Shared { router, stream, options, memory, identity, unsettled, lookup });
-        let lines = found.partitions.iter().map(|partition| Line::new(Arc::clone(&shared), partition.id)).collect();
+        let shared = Shared::new(router, options);
+        let lines = found.partitions.iter().map(|partition| Line::new(&shared, &stream, partition.id)).collect();
         Ok(StreamProducer::new(lines, shared))
     }
 }

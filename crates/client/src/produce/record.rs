@@ -1,13 +1,15 @@
 //! A message on its way into a batch. It borrows its fields, because the batch copies them.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
+use bytes::Bytes;
 use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, REPLY_HEADER, SUBJECT_HEADER, time_to_live};
 
 use crate::error::PublishError;
 
 /// The headers that servers add when they deliver a message.
-pub(crate) const SERVERS_HEADERS: &[&[u8]] = &[SUBJECT_HEADER, REPLY_HEADER];
+const SERVERS_HEADERS: &[&[u8]] = &[SUBJECT_HEADER, REPLY_HEADER];
 
 /// A message for a [`StreamProducer`](crate::StreamProducer). Without a choice of partition, messages with the same key
 /// go to the same partition, and messages without a key to all partitions in turn.
@@ -77,4 +79,13 @@ impl<'a> Record<'a> {
         let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
         self.key.map_or(0, <[u8]>::len) + self.value.len() + headers
     }
+}
+
+/// The headers as a server stores those of a single message: without its own, and sorted.
+pub(crate) fn stored_headers_of(headers: &HashMap<String, Bytes>) -> Vec<Header> {
+    let own = headers.iter().filter(|(name, _)| !SERVERS_HEADERS.contains(&name.as_bytes()));
+    let mut stored =
+        Vec::from_iter(own.map(|(name, value)| Header { name: name.clone().into(), value: value.clone() }));
+    stored.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    stored
 }

@@ -205,10 +205,28 @@ async fn many_partitions_need_no_further_calls_and_idle_calls_end() {
     }
     assert_eq!(broker.script().metadata_asked.len(), asked);
     tokio::time::pause();
-    tokio::time::advance(super::IDLE_TIME_MAX).await;
+    tokio::time::advance(super::sender::IDLE_TIME_MAX).await;
     tokio::time::resume();
     while broker.script().batches.calls_ended < PARTITIONS as usize {
         tokio::task::yield_now().await;
     }
     assert_eq!(send(&producer, &["b"]).await, [Ok(PARTITIONS.into())]);
+}
+
+#[tokio::test]
+async fn a_transaction_repeats_a_passing_refusal_and_never_goes_on_behind_lost_messages() {
+    let mut lost = ending(Code::Aborted, Some(NOT_STORED_REFUSED));
+    lost.metadata_mut().insert(liftbridge_proto::REASON, liftbridge_proto::UNKNOWN_PRODUCER.parse().unwrap());
+    for (end, last) in [(ending(Code::Unavailable, Some(NOT_STORED_YET)), Some(1)), (lost, None)] {
+        let (broker, _) = broker_and_producer().await;
+        broker.script().batches.ends.extend([None, Some(end)]);
+        let mut lines = super::TransactionLines::new(&broker.client().await, Duration::from_mins(1));
+        let first = liftbridge_types::Stamp::from_wire((7, 0, 0), None, true).unwrap();
+        // Each message fills a batch.
+        for _ in 0..2 {
+            lines.push(first, "foo", crate::Outgoing::new("x".repeat(200_000))).await.unwrap();
+        }
+        assert_eq!(lines.flush().await.ok().map(|messages| messages[0].sequence), last);
+        assert_eq!(stored(&broker).len(), 1 + usize::from(last.is_some()));
+    }
 }

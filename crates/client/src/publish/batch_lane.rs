@@ -7,21 +7,21 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use liftbridge_commitlog::BatchBuilder;
 use liftbridge_proto::api as wire;
-use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, Sequence, Stamp, Timestamp};
+use liftbridge_types::{HEADER_COUNT_MAX, PartitionId, Sequence, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PublishError, may_be_stored};
 use crate::idempotence::Sequencer;
-use crate::produce::{AppendCall, Appended, IDLE_TIME_MAX, SERVERS_HEADERS, Stored, Unanswered};
+use crate::produce::{
+    AppendCall, Appended, BatchSource, BatchTry, Broken, Sender, Stored, Unanswered, stored_headers_of,
+};
 use crate::publish::outgoing::id_in;
 use crate::publish::publish_stream::Unsent;
 use crate::publish::{Ack, AckFuture};
@@ -161,49 +161,17 @@ impl BatchLane {
         let Destination { stream, partition, leader, ack_policy, .. } = &self.to;
         // Leave time for the way through another broker.
         let time = self.router.limits().append_begin_timeout.min(self.router.limits().ack_timeout / 2);
-        let mut call = match AppendCall::begin(&self.router, leader, (stream, *partition), *ack_policy, time).await {
+        let call = match AppendCall::begin(&self.router, leader, (stream, *partition), *ack_policy, time).await {
             Ok(call) => call,
             Err(cause) => return LaneEnd { again: Vec::new(), trouble: Some(cause) },
         };
-        let mut under_way: VecDeque<Vec<Taken>> = VecDeque::new();
-        let (sent_count, answer_count) = (AtomicU64::new(0), AtomicU64::new(0));
-        let silent = self.router.until_silent(leader, || {
-            let count = answer_count.load(Ordering::Relaxed);
-            (self.sequencer.is_some() && count < sent_count.load(Ordering::Relaxed)).then_some(count)
-        });
-        tokio::pin!(silent);
-        loop {
-            while under_way.len() < UNDER_WAY_MAX
-                && let Some((batch, stamp, messages)) = self.next_batch()
-            {
-                call.send(batch, stamp);
-                sent_count.fetch_add(1, Ordering::Relaxed);
-                under_way.push_back(messages);
-            }
-            let deadline = under_way.front().and_then(|messages| messages.first()).map(|oldest| oldest.deadline);
-            if deadline.is_none() && self.is_over() {
-                break;
-            }
-            tokio::select! {
-                biased;
-                answer = call.answer() => match answer {
-                    Ok(appended) => {
-                        answer_count.fetch_add(1, Ordering::Relaxed);
-                        self.acknowledge(under_way.pop_front().unwrap_or_default(), appended);
-                    }
-                    Err(unanswered) => return end_with(unanswered, under_way.into_iter().flatten()),
-                },
-                () = sleep_until(deadline.unwrap_or_else(|| Instant::now() + IDLE_TIME_MAX)) => match deadline {
-                    Some(_) => return self.give_up(under_way.into_iter().flatten()),
-                    None => break,
-                },
-                // Publishers that wait for their acks wake together. The first one must not get a batch of its own.
-                () = self.changed.notified() => tokio::task::yield_now().await,
-                cause = &mut silent => return end_with(Unanswered::MayBeStored(cause), under_way.into_iter().flatten()),
-            }
-        }
-        call.finish();
-        LaneEnd::default()
+        let sender = Sender {
+            router: &self.router,
+            batches_max: UNDER_WAY_MAX,
+            bytes_max: usize::MAX,
+            leaves_silent_leader: self.sequencer.is_some(),
+        };
+        sender.carry(call, self).await.err().map(|broken| end_with(broken, leader)).unwrap_or_default()
     }
 
     fn takes(&self, message: &Taken) -> bool {
@@ -217,7 +185,7 @@ impl BatchLane {
     }
 
     /// Takes the messages from the front of the queue that can go in one batch, and encodes them.
-    fn next_batch(&self) -> Option<(Bytes, Option<Stamp>, Vec<Taken>)> {
+    fn next_batch(&self) -> Option<BatchTry<Vec<Taken>>> {
         let mut bytes = 0;
         let mut messages: Vec<Taken> = {
             let mut queue = self.queue.lock();
@@ -237,20 +205,35 @@ impl BatchLane {
         records.stamp_with(stamp.map(Into::into));
         for (index, Taken { unsent: Unsent { request, sequence, .. }, .. }) in (0..).zip(&mut messages) {
             *sequence = stamp.map(|first| first.sequence.plus(index));
-            // As a server does with single messages: an empty key is none, its own headers are dropped, and the
-            // others are sorted.
+            // As a server does with single messages: an empty key is none.
             let key = Some(&request.key[..]).filter(|key| !key.is_empty());
-            let header = |(name, value): (&String, &Bytes)| Header { name: name.clone().into(), value: value.clone() };
-            let mut headers: Vec<Header> = request.headers.iter().map(header).collect();
-            headers.retain(|header| !SERVERS_HEADERS.contains(&&header.name[..]));
-            headers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+            let headers = stored_headers_of(&request.headers);
             records.push(key, &request.value, &headers).expect("`suits_batches` limits the size and the headers");
         }
-        Some((records.encode()?, stamp, messages))
+        Some(BatchTry { bytes: records.encode()?, stamp, kept: messages })
+    }
+}
+
+impl BatchSource for &BatchLane {
+    type Kept = Vec<Taken>;
+
+    async fn next(&mut self, under_way_count: usize) -> Option<BatchTry<Vec<Taken>>> {
+        loop {
+            let batch = self.next_batch();
+            if batch.is_some() || (under_way_count == 0 && self.is_over()) {
+                return batch;
+            }
+            self.changed.notified().await;
+            // Publishers that wait for their acks wake together. The first one must not get a batch of its own.
+            tokio::task::yield_now().await;
+        }
     }
 
-    /// Answers the publishers of a batch.
-    fn acknowledge(&self, messages: Vec<Taken>, Appended { first, is_duplicate_id }: Appended) {
+    fn deadline(&self, oldest: &Vec<Taken>, heard_at: Instant) -> Instant {
+        oldest.first().map_or(heard_at, |message| message.deadline)
+    }
+
+    fn acknowledge(&mut self, messages: Vec<Taken>, Appended { first, is_duplicate_id }: Appended) {
         if let Some((sequencer, sequence)) = self.sequencer.as_ref().zip(messages.first().and_then(Taken::sequence)) {
             sequencer.settle(sequence, count_of(&messages), !is_duplicate_id);
         }
@@ -274,25 +257,25 @@ impl BatchLane {
             }));
         }
     }
+}
 
-    /// Gives up the messages of a call whose oldest one has reached its deadline. Idempotent messages that have time
-    /// left are sent again.
-    fn give_up(&self, messages: impl Iterator<Item = Taken>) -> LaneEnd {
-        let (now, after) = (Instant::now(), self.router.limits().ack_timeout);
-        let cause = CallError::timed_out(&self.to.leader.to_string(), "a message before it got no ack in time");
-        let mut again = Vec::new();
-        for message in messages {
-            let unknown = PublishError::OutcomeUnknown { cause: cause.clone() };
-            if message.deadline <= now {
-                message.answer(Err(PublishError::AckTimeout { after }));
-            } else if message.sequence().is_some() {
-                again.push(Taken { doubt: Some(Box::new(unknown)), ..message });
-            } else {
-                message.answer(Err(unknown));
-            }
+/// Gives up the messages of a call whose oldest one has reached its deadline. Idempotent messages that have time
+/// left are sent again.
+fn give_up(messages: impl Iterator<Item = Taken>, leader: &Address, after: Duration) -> LaneEnd {
+    let now = Instant::now();
+    let cause = CallError::timed_out(&leader.to_string(), "a message before it got no ack in time");
+    let mut again = Vec::new();
+    for message in messages {
+        let unknown = PublishError::OutcomeUnknown { cause: cause.clone() };
+        if message.deadline <= now {
+            message.answer(Err(PublishError::AckTimeout { after }));
+        } else if message.sequence().is_some() {
+            again.push(Taken { doubt: Some(Box::new(unknown)), ..message });
+        } else {
+            message.answer(Err(unknown));
         }
-        LaneEnd { again, trouble: Some(cause) }
     }
+    LaneEnd { again, trouble: Some(cause) }
 }
 
 fn count_of(batch: &[Taken]) -> u32 {
@@ -300,8 +283,10 @@ fn count_of(batch: &[Taken]) -> u32 {
 }
 
 /// Decides about the messages that had no answer when the call ended.
-fn end_with(unanswered: Unanswered, messages: impl Iterator<Item = Taken>) -> LaneEnd {
-    let cause = match unanswered {
+fn end_with(Broken { why, batches }: Broken<Vec<Taken>>, leader: &Address) -> LaneEnd {
+    let messages = batches.into_iter().flatten();
+    let cause = match why {
+        Unanswered::Late(after) => return give_up(messages, leader, after),
         Unanswered::Refused(_) | Unanswered::PartlyStored(_) | Unanswered::Objected(_) => {
             return LaneEnd { again: messages.collect(), trouble: None };
         }

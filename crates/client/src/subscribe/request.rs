@@ -44,6 +44,7 @@ pub struct Subscribe {
     pub(crate) reverse: bool,
     pub(crate) resume: bool,
     pub(crate) read_isr_replica: bool,
+    pub(crate) isolation: wire::Isolation,
     /// The member of a consumer group that reads, if it is one.
     pub(crate) group: Option<wire::Consumer>,
 }
@@ -59,6 +60,7 @@ impl Subscribe {
             reverse: false,
             resume: false,
             read_isr_replica: false,
+            isolation: wire::Isolation::ReadCommitted,
             group: None,
         }
     }
@@ -96,6 +98,13 @@ impl Subscribe {
     /// Reads from any in-sync replica instead of the leader. The replica may be a little behind.
     pub fn read_isr_replica(mut self) -> Self {
         self.read_isr_replica = true;
+        self
+    }
+
+    /// Also delivers the messages of open and aborted transactions. By default a subscription leaves aborted ones out,
+    /// and waits at the first message of an open one.
+    pub fn read_uncommitted(mut self) -> Self {
+        self.isolation = wire::Isolation::ReadUncommitted;
         self
     }
 

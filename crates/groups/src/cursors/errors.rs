@@ -20,7 +20,8 @@ pub enum CursorError {
         /// The partition.
         partition: PartitionId,
     },
-    /// The partition's records were not committed in time, or could not be read in time.
+    /// The partition's records were not committed in time, or could not be read in time. Or the cursor waits for a
+    /// transaction.
     #[error("cursors partition {partition} has not committed all its records: try again")]
     Late {
         /// The partition.
@@ -153,6 +154,7 @@ classes!(CursorError, metadata Resume {
     Self::NotGiven { .. } => OutOfRange.because("not-given"),
     Self::NotInGroup { .. } => WrongState.because("not-in-group"),
     Self::BeyondEnd { .. } => OutOfRange.because("beyond-end"),
+    Self::Publish(PublishError::Transaction(cause)) if !cause.class().kind.passes() => cause.class(),
     Self::Publish(cause) => of_record(cause.class()),
     Self::ShuttingDown => Unavailable.because("shutting-down"),
 });

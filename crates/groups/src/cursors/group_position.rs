@@ -14,7 +14,7 @@
 //! - No member that replays is known to use this connection (see `replaying`). This is checked until the group has
 //!   reached the end that the partition had at the time of the move.
 
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, PartitionId, group_of_cursor};
 
 use super::SetCursor;
 use super::circumstances::Circumstances;
@@ -92,6 +92,22 @@ pub(super) fn follow(
     }
 }
 
+/// The position for a transaction, which is `next`. Where a plain commit has no effect, this one is refused: another
+/// member has done that work or is doing it, so the transaction must not commit.
+pub(super) fn in_transaction(
+    set: &SetCursor,
+    next: Option<Cursor>,
+    around: &Circumstances<'_>,
+) -> Result<Cursor, CursorError> {
+    let group = group_of_cursor(&set.name.cursor);
+    let reads = || {
+        let (member, partition) = (set.member.as_ref()?, PartitionId::from_wire(set.name.partition)?);
+        Some(around.group?.assignment.reader(&set.name.stream, partition) == Some(&member.consumer))
+    };
+    let stays = || CursorError::GroupStays { group: group.unwrap_or_default().to_owned() };
+    next.filter(|_| group.is_none() || reads() == Some(true)).ok_or_else(stays)
+}
+
 fn check_member(group: &str, member: &GroupReader, around: &Circumstances<'_>) -> Result<(), CursorError> {
     match member.group.as_str() == group && member.has_stayed(around.group) {
         true => Ok(()),
@@ -154,8 +170,16 @@ mod tests {
             By::Reader(given) => (Some(&group), Some(Offset::new(given.start)..Offset::new(given.end))),
         };
         let name = CursorName { cursor: "__group:g".to_owned(), stream: "orders".to_owned(), partition: 0 };
-        let set =
-            SetCursor { name, position, stream: None, reset: false, member: None, connection_id: None, owner: None };
+        let set = SetCursor {
+            name,
+            position,
+            stream: None,
+            reset: false,
+            member: None,
+            connection_id: None,
+            owner: None,
+            producer: None,
+        };
         let around = Circumstances { agreed: LogIndex::new(20), stream: Some(STREAM), group };
         follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &around)
     }

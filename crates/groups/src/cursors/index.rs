@@ -1,7 +1,7 @@
 //! The newest cursor of each key in one partition of `__cursors`, in memory, so that finding one does not read the
 //! log. The caller reads the records and passes them in.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
@@ -9,7 +9,7 @@ use liftbridge_commitlog::Record;
 use liftbridge_keeper::{Holdings, TableUse};
 use liftbridge_types::Offset;
 
-use super::record::{Cursor, owner_in};
+use super::record::{Cursor, Pending, owner_in};
 
 /// The most memory that the cursors of one partition may take. One owner gets half of it at most.
 const INDEX_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -20,6 +20,8 @@ const ENTRY_BYTES: usize = 96;
 #[derive(Debug, Default)]
 pub(super) struct CursorIndex {
     cursors: HashMap<Box<[u8]>, Entry>,
+    /// Each of them has an entry, too.
+    pub(super) pending: BTreeMap<Bytes, Pending>,
     holdings: Holdings,
     /// Some records before this offset are damaged. 0 = none.
     damaged_end: Offset,
@@ -43,10 +45,12 @@ impl CursorIndex {
         let Some(key) = &record.key else { return };
         let former = self.cursors.remove(&key[..]);
         former.iter().for_each(|former| self.holdings.remove(former.owner.as_ref(), bytes_of(key)));
-        let cursor = Cursor::decode(&record.value);
+        let (cursor, pending) = (Cursor::decode(&record.value), Pending::in_headers(&record.headers));
+        self.pending.remove(key);
+        self.pending.extend(pending.map(|pending| (Bytes::copy_from_slice(key), pending)));
         // With damaged records, a deleted cursor keeps its entry: its offset proves that the deletion is newer than the
         // damage.
-        if cursor.is_some() || self.damaged_end > Offset::ZERO {
+        if cursor.is_some() || pending.is_some() || self.damaged_end > Offset::ZERO {
             let owner = owner_in(&record.headers).map(|owner| self.holdings.shared(owner));
             self.holdings.add(owner.as_ref(), bytes_of(key));
             self.cursors.insert(key[..].into(), Entry { owner, at: record.offset, cursor });
@@ -56,6 +60,8 @@ impl CursorIndex {
     /// Notes that some records before `end` are damaged.
     pub(super) fn pass_damage(&mut self, end: Offset) {
         self.damaged_end = self.damaged_end.max(end);
+        // The damaged records may have ended their transactions.
+        self.pending.clear();
     }
 
     /// The cursor of this key.

@@ -4,7 +4,7 @@
 //! Cursors that are being set are kept apart from the committed ones. So a question needs no commit, and is answered
 //! even while the disk is full.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
 use liftbridge_keeper::{Effects, Machine, Refused, SharedTable, TableUse};
 use liftbridge_metadata_raft::LogIndex;
+use liftbridge_partition::{Marker, Outcome};
 use liftbridge_types::{Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::circumstances::Circumstances;
@@ -20,20 +21,29 @@ use super::errors::CursorError;
 use super::group_place::{GroupPlace, next_behind, place_before, place_of_key};
 use super::group_position;
 use super::index::{CursorIndex, MaybeLost};
-use super::record::{Cursor, Replay, message};
+use super::record::{Cursor, Pending, Replay, message};
 use super::replaying::{ConnectionId, Replaying};
 use super::requests::{CursorName, PartitionExtent, PositionCorrection, SetCursor};
 use crate::members::GroupReader;
+use crate::pending::{KeepsPositions, Transaction};
 
 /// The cursors of one partition.
 #[derive(Debug)]
 pub struct Cursors {
     partition: PartitionId,
     committed: CursorIndex,
-    /// The newest value of each cursor whose record is not committed yet. `None` = deleted.
-    unwritten: HashMap<Bytes, Option<Cursor>>,
+    /// The newest value of each cursor whose record is not committed yet.
+    unwritten: HashMap<Bytes, Value>,
     replaying: Replaying,
     effects: Effects<Infallible>,
+}
+
+/// What one record says.
+#[derive(Clone, Copy, Debug)]
+struct Value {
+    /// `None` = deleted.
+    cursor: Option<Cursor>,
+    pending: Option<Pending>,
 }
 
 impl Machine for Cursors {
@@ -64,8 +74,14 @@ impl Machine for Cursors {
 
     fn on_committed(&mut self) {
         let waiting = self.effects.records.iter();
-        self.unwritten =
-            waiting.filter_map(|record| Some((record.key.clone()?, Cursor::decode(&record.value)))).collect();
+        self.unwritten = waiting
+            .filter_map(|record| {
+                Some((
+                    record.key.clone()?,
+                    Value { cursor: Cursor::decode(&record.value), pending: Pending::in_headers(&record.headers) },
+                ))
+            })
+            .collect();
     }
 
     fn rewind(&mut self) -> bool {
@@ -75,6 +91,23 @@ impl Machine for Cursors {
 
     fn table_use(&self) -> TableUse {
         self.committed.table_use()
+    }
+}
+
+impl KeepsPositions for Cursors {
+    fn open_transactions(&self) -> Vec<Transaction> {
+        self.committed.pending.values().map(|pending| pending.transaction).collect()
+    }
+
+    fn end_transaction(&mut self, marker: &Marker) {
+        let ended = self.committed.pending.keys().chain(self.unwritten.keys()).filter_map(|key| {
+            let Pending { transaction, cursor } = self.pending(key)?;
+            let commits = transaction.outcome_by(marker)? == Outcome::Commit;
+            Some((key.clone(), if commits { cursor } else { self.newest(key).ok()? }))
+        });
+        for (key, cursor) in BTreeMap::from_iter(ended) {
+            self.write(key, Value { cursor, pending: None }, None);
+        }
     }
 }
 
@@ -91,19 +124,38 @@ impl Cursors {
     }
 
     fn newest(&self, key: &Bytes) -> Result<Option<Cursor>, MaybeLost> {
-        self.unwritten.get(key).map_or_else(|| self.committed.find(key), |cursor| Ok(*cursor))
+        self.unwritten.get(key).map_or_else(|| self.committed.find(key), |value| Ok(value.cursor))
+    }
+
+    fn pending(&self, key: &Bytes) -> Option<Pending> {
+        self.unwritten.get(key).map_or_else(|| self.committed.pending.get(key).copied(), |value| value.pending)
+    }
+
+    /// While a position is pending, only its producer uses the cursor. A member that began at the position before would
+    /// repeat work that is about to be committed.
+    fn check_turn(&self, key: &Bytes, own: Option<Transaction>) -> Result<(), CursorError> {
+        let is_own = |Pending { transaction: held, .. }| {
+            own.is_some_and(|own| own.producer.id == held.producer.id && own.serial >= held.serial)
+        };
+        self.pending(key).is_none_or(is_own).then_some(()).ok_or(CursorError::Late { partition: self.partition })
     }
 
     /// Makes the record that sets or deletes a cursor, if its owner has room.
-    fn store(&mut self, key: Bytes, cursor: Option<Cursor>, client: Option<&Owner>) -> Result<(), CursorError> {
+    fn store(&mut self, key: Bytes, value: Value, client: Option<&Owner>) -> Result<(), CursorError> {
         if !self.committed.has_room(&key, client) {
             self.effects.refusals.push(Refused { table: Self::TABLE, owner: client.cloned() });
             return Err(CursorError::Full { partition: self.partition });
         }
-        let (value, owner) = (cursor.map(Cursor::encode).unwrap_or_default(), self.committed.owner_of(&key).or(client));
-        self.effects.records.push(message(key.clone(), value, owner));
-        self.unwritten.insert(key, cursor);
+        self.write(key, value, client);
         Ok(())
+    }
+
+    fn write(&mut self, key: Bytes, value: Value, client: Option<&Owner>) {
+        let owner = self.committed.owner_of(&key).or(client);
+        let mut record = message(key.clone(), value.cursor.map(Cursor::encode).unwrap_or_default(), owner);
+        record.headers.extend(value.pending.map(Pending::header));
+        self.effects.records.push(record);
+        self.unwritten.insert(key, value);
     }
 
     /// Whether this is the position of a consumer group that is being replayed: it was moved, and has not yet
@@ -133,7 +185,12 @@ impl Cursors {
     ) -> Result<i64, CursorError> {
         // Without this check, the position could be one in an earlier stream of the same name.
         around.check_heard_of(reader.map(|reader| LogIndex::new(reader.epoch.get())))?;
-        let found = if reader.is_some() { self.newest(&name.key()) } else { self.committed.find(&name.key()) };
+        let key = name.key();
+        self.check_turn(&key, None)?;
+        if reader.is_none() && self.committed.pending.contains_key(&key) {
+            return Err(CursorError::Late { partition: self.partition });
+        }
+        let found = if reader.is_some() { self.newest(&key) } else { self.committed.find(&key) };
         let found = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
         Ok(found.filter(|cursor| cursor.is_of(around.stream)).map_or(-1, |cursor| cursor.position))
     }
@@ -163,17 +220,18 @@ impl Cursors {
     }
 
     /// Sets a cursor. `extent` is the end of the partition that the position is in, from its leader; `None` = the
-    /// leader did not answer.
+    /// leader did not answer. This partition has joined the `transaction` of the request.
     ///
     /// # Errors
     /// If the cursor cannot be set, or not by this client.
     pub fn set(
         &mut self,
         set: &SetCursor,
+        transaction: Option<Transaction>,
         extent: Option<&PartitionExtent>,
         around: &Circumstances<'_>,
     ) -> Result<(), CursorError> {
-        let SetCursor { name, position, stream: read, reset, member, connection_id, owner } = set;
+        let SetCursor { name, position, stream: read, reset, member, connection_id, owner, .. } = set;
         let named = [read.map(StreamId::get), member.as_ref().map(|member| member.epoch.get())];
         around.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
         // A client that has read a deleted stream cannot set a position in the new stream of that name.
@@ -182,6 +240,7 @@ impl Cursors {
             return Ok(());
         }
         let key = name.key();
+        self.check_turn(&key, transaction)?;
         let found = self.newest(&key);
         let is_nowhere = matches!(found, Ok(None));
         let stored = found.ok().flatten();
@@ -196,13 +255,23 @@ impl Cursors {
             }
             None => Some(Cursor { position: *position, stream: around.stream, replay: None }),
         };
+        if let Some(transaction) = transaction {
+            let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
+            let next = group_position::in_transaction(set, next, around)?;
+            let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
+            return self.store(key, Value { cursor, pending }, owner.as_ref());
+        }
         let is_there =
             |next: &Cursor| present.is_some_and(|at| (at.position, at.replay) == (next.position, next.replay));
         let Some(next) = next.filter(|next| !is_there(next)) else { return Ok(()) };
         if *position == -1 && is_nowhere {
             return Ok(());
         }
-        self.store(key.clone(), Some(next).filter(|_| *position != -1), owner.as_ref())?;
+        self.store(
+            key.clone(),
+            Value { cursor: Some(next).filter(|_| *position != -1), pending: None },
+            owner.as_ref(),
+        )?;
         match connection_id.as_ref().filter(|_| next.replay.is_some_and(|replay| !replay.begins)) {
             Some(connection_id) => self.replaying.note_committed(&key, connection_id),
             None => self.replaying.forget(&key),
@@ -218,6 +287,7 @@ impl Cursors {
     pub fn begin_reading(&mut self, name: &CursorName, beginning: &PositionCorrection) -> Result<Offset, CursorError> {
         let PositionCorrection { log_end, goes_on_at, stream, ref owner, .. } = *beginning;
         let key = name.key();
+        self.check_turn(&key, None)?;
         let present = self.newest(&key).map_err(|_| CursorError::DataLoss { partition: self.partition })?;
         let present = present.filter(|cursor| cursor.is_of(Some(stream)));
         let can_be = |present: &Cursor| log_end.is_none_or(|log_end| next_behind(present.position) <= log_end);
@@ -229,7 +299,11 @@ impl Cursors {
             None => (place_before(goes_on_at), None),
         };
         let replay = replay.map(|replay| Replay { begins: false, ..replay });
-        self.store(key, Some(Cursor { position, stream: Some(stream), replay }), owner.as_ref())?;
+        self.store(
+            key,
+            Value { cursor: Some(Cursor { position, stream: Some(stream), replay }), pending: None },
+            owner.as_ref(),
+        )?;
         Ok(next_behind(position))
     }
 }

@@ -7,6 +7,7 @@
 //!         and of a group that was moved | begins: 0 or 1 (u8) | end (u64, little-endian) |
 //!         or nothing: the cursor is deleted
 //! header: owner: "user:ada"                      whose share the cursor takes; earlier releases pass over it
+//! header: pending: | producer (u64) | epoch (u16) | serial (u64) | the value if that transaction commits |
 //! ```
 //!
 //! The id of the stream is stored because a position in a deleted stream means nothing in a new stream of that
@@ -14,13 +15,17 @@
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
-use liftbridge_types::{Header, Message, Offset, StreamId};
+use liftbridge_partition::Producer;
+use liftbridge_types::{Header, Message, Offset, ProducerEpoch, ProducerId, StreamId};
+
+use crate::pending::Transaction;
 
 /// Written to disk, so never use a number again for another format.
 const VERSION: u8 = 1;
 const BEGINS: u8 = 1;
 const VALUE_BYTES: usize = 26;
 const OWNER_HEADER: &str = "owner";
+const PENDING_HEADER: &str = "pending";
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +80,35 @@ impl Cursor {
             Replay { begins: *begins == BEGINS, end: Offset::new(end) }
         });
         Some(Self { position: i64::from_le_bytes(*position), stream, replay })
+    }
+}
+
+/// A position that counts if its transaction commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pending {
+    pub(super) transaction: Transaction,
+    /// `None` = the cursor is deleted.
+    pub(super) cursor: Option<Cursor>,
+}
+
+impl Pending {
+    pub(super) fn header(self) -> Header {
+        let Transaction { producer: Producer { id, epoch }, serial } = self.transaction;
+        let cursor = self.cursor.map(Cursor::encode).unwrap_or_default();
+        let value = [&id.get().to_le_bytes()[..], &epoch.get().to_le_bytes(), &serial.to_le_bytes(), &cursor].concat();
+        Header { name: PENDING_HEADER.into(), value: value.into() }
+    }
+
+    pub(super) fn in_headers(headers: &[Header]) -> Option<Self> {
+        let (id, rest) = headers.iter().find(|header| header.name == PENDING_HEADER)?.value.split_first_chunk()?;
+        let (epoch, rest) = rest.split_first_chunk()?;
+        let (serial, cursor) = rest.split_first_chunk()?;
+        let id = ProducerId::new(u64::from_le_bytes(*id)).ok()?;
+        let producer = Producer { id, epoch: ProducerEpoch::new(u16::from_le_bytes(*epoch).into()).ok()? };
+        Some(Self {
+            transaction: Transaction { producer, serial: u64::from_le_bytes(*serial) },
+            cursor: Cursor::decode(cursor),
+        })
     }
 }
 

@@ -94,6 +94,8 @@ pub struct SetCursor {
     pub connection_id: Option<ConnectionId>,
     /// The owner of the cursor if it is new. The broker takes it from the gate, whatever is given here.
     pub owner: Option<Owner>,
+    /// With it, the position counts only if this producer's open transaction commits.
+    pub producer: Option<liftbridge_partition::Producer>,
 }
 
 /// A request for the position of a cursor.

@@ -8,13 +8,11 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{join_group, sync_group};
 use liftbridge_keeper::{Effects, Holdings, Millis, Ticket};
 
-use super::offsets::KeptOffset;
-use super::record::{GroupRecord, StoredGroup, StoredMember, with_owners};
-use super::room::{Held, Room};
+use super::consumers::Consumers;
+use super::record::{GroupRecord, KeptOffset, PendingOffset, StoredGroup, StoredMember, with_owners};
+use super::room::{ENTRY_BYTES, Held, Room};
 use super::rules::GroupRules;
 
-/// The memory of a group, a member or an offset without its texts. An estimate.
-pub(super) const ENTRY_BYTES: usize = 256;
 /// How long a group without members and offsets is kept. It has nothing that an operator could delete.
 const BARE_RETENTION_MS: Millis = 600_000;
 
@@ -27,17 +25,21 @@ pub enum Phase {
     PreparingRebalance,
     /// It waits for the leader's assignments.
     CompletingRebalance,
+    /// It has the type `consumer`, and some members are on the way to their targets.
+    Reconciling,
     Stable,
 }
 
 impl Phase {
-    pub const ALL: [Self; 4] = [Self::Empty, Self::PreparingRebalance, Self::CompletingRebalance, Self::Stable];
+    pub const ALL: [Self; 5] =
+        [Self::Empty, Self::PreparingRebalance, Self::CompletingRebalance, Self::Reconciling, Self::Stable];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
             Self::PreparingRebalance => "PreparingRebalance",
             Self::CompletingRebalance => "CompletingRebalance",
+            Self::Reconciling => "Reconciling",
             Self::Stable => "Stable",
         }
     }
@@ -136,10 +138,13 @@ impl Member {
 pub struct Group {
     pub id: String,
     pub phase: Phase,
+    /// With the type `consumer`, its epoch.
     pub generation: i32,
     pub protocol_type: String,
     pub protocol: Option<String>,
     pub(super) leader: Option<String>,
+    pub consumers: Consumers,
+    /// Its members while it is classic.
     pub members: BTreeMap<String, Member>,
     /// The ids of the static members, by their instance ids.
     pub(super) instances: BTreeMap<String, String>,
@@ -149,6 +154,8 @@ pub struct Group {
     /// Until when the first rebalance of an empty group waits for more members.
     pub(super) gathers_until: Option<Millis>,
     pub offsets: BTreeMap<(String, i32), KeptOffset>,
+    /// The offsets in open transactions, the oldest first. No list is empty.
+    pub(super) pending: BTreeMap<(String, i32), Vec<PendingOffset>>,
     pub(super) offsets_held: Holdings,
     /// The owner of the group without its members and offsets.
     pub(super) owner: Option<Owner>,
@@ -185,6 +192,9 @@ impl Group {
     }
 
     pub(super) fn leave(&mut self, id: &str, instance_id: Option<&str>, step: &mut Step<'_>) -> Result<(), ErrorCode> {
+        if self.consumers.is_used {
+            return self.leave_mixed(id, instance_id, step);
+        }
         if self.promised.remove(id).is_some() {
             self.complete_join_if_due(step);
             return Ok(());
@@ -214,24 +224,26 @@ impl Group {
     /// The earliest time at which [`Self::pass_time`] may have something to do.
     pub(super) fn deadline(&self, rules: &GroupRules) -> Option<Millis> {
         let sessions = self.members.values().filter_map(Member::session_end);
-        let expiry = (self.phase == Phase::Empty).then(|| self.expiry(rules));
         sessions
             .chain(self.promised.values().map(|promise| promise.end))
             .chain(self.phase_end)
             .chain(self.gathers_until)
-            .chain(expiry)
+            .chain(self.consumers.members.values().map(|member| member.end(rules)))
+            .chain(self.expiry(rules))
             .min()
     }
 
-    /// When the group is deleted if it has no members until then.
-    fn expiry(&self, rules: &GroupRules) -> Millis {
+    /// When the group is deleted. `None` while it has members or pending offsets.
+    fn expiry(&self, rules: &GroupRules) -> Option<Millis> {
         let is_bare = self.offsets.is_empty() && self.promised.is_empty();
         let retention = rules.offsets_retention_ms;
-        self.used_at.saturating_add(if is_bare { retention.min(BARE_RETENTION_MS) } else { retention })
+        let retention = if is_bare { retention.min(BARE_RETENTION_MS) } else { retention };
+        (self.phase == Phase::Empty && self.pending.is_empty()).then(|| self.used_at.saturating_add(retention))
     }
 
     pub(super) fn pass_time(&mut self, step: &mut Step<'_>) {
-        let now = step.now;
+        let (now, rules) = (step.now, step.rules);
+        self.remove_consumers(step, |member| member.end(rules) <= now);
         self.promised.retain(|_, promise| promise.end > now);
         self.gathers_until.take_if(|end| *end <= now);
         let is_sync_late =
@@ -242,22 +254,32 @@ impl Group {
             self.rebalance(step);
         }
         self.complete_join_if_due(step);
-        if self.phase == Phase::Empty && now >= self.expiry(step.rules) {
+        if self.expiry(rules).is_some_and(|expiry| expiry <= now) {
             self.delete(step);
         }
     }
 
     /// Forgets the group and its offsets. It has no members.
     pub(super) fn delete(&mut self, step: &mut Step<'_>) {
-        let Self { id, offsets, .. } = std::mem::take(self);
-        let deletions = offsets.into_keys().map(|place| GroupRecord::Offset(id.clone(), place, None));
-        step.effects.records.extend(deletions.chain([GroupRecord::Group(id.clone(), None)]).map(GroupRecord::encode));
+        let Self { id, offsets, mut pending, consumers, .. } = std::mem::take(self);
+        pending.retain(|place, _| !offsets.contains_key(place));
+        let places = offsets.into_keys().chain(pending.into_keys());
+        let deletions = places
+            .map(|place| GroupRecord::Offset(id.clone(), place, None))
+            .chain([GroupRecord::Group(id.clone(), None)])
+            .chain(consumers.is_used.then(|| GroupRecord::Epoch(id.clone(), None)));
+        step.effects.records.extend(deletions.map(GroupRecord::encode));
         self.id = id;
     }
 
     /// Whether nothing of it has to be remembered.
     pub(super) fn is_void(&self) -> bool {
-        self.generation == 0 && self.members.is_empty() && self.promised.is_empty() && self.offsets.is_empty()
+        let has_offsets = !self.offsets.is_empty() || !self.pending.is_empty();
+        self.generation == 0
+            && !self.consumers.is_used
+            && self.members.is_empty()
+            && self.promised.is_empty()
+            && !has_offsets
     }
 
     /// The memory of the group without its members and offsets, if it had this protocol type.
@@ -276,6 +298,7 @@ impl Group {
         let mut holdings = self.offsets_held.clone();
         let own = Held { owner: self.owner.clone(), bytes: self.own_bytes(&self.protocol_type) };
         let members = self.members.iter().map(|(id, member)| member.held(id));
+        let members = members.chain(self.consumers.members.values().map(|member| member.held.clone()));
         let promised = self.promised.values().map(|promise| promise.held.clone());
         for Held { owner, bytes } in members.chain(promised).chain([own, self.assignments_held.clone()]) {
             holdings.add(owner.as_ref(), bytes as u64);

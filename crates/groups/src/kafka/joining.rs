@@ -6,29 +6,37 @@ use liftbridge_kafka_codec::messages::join_group::{JoinGroupResponseMember, Requ
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 use liftbridge_keeper::Ticket;
 
+use super::consumer::Catalog;
 use super::group::{Deferred, Group, Joiner, Member, Phase, Promise, Step};
 use super::room::{GROUP_RECORD, Held};
 
 /// The most members of one group.
-const MEMBERS_MAX: usize = 10_000;
+pub(super) const MEMBERS_MAX: usize = 10_000;
 /// The most protocols of one member. Clients have one or two, and choosing one compares all with all.
 const PROTOCOLS_MAX: usize = 16;
 /// The most bytes of a client's name in the id of its member.
 const ID_PREFIX_BYTES_MAX: usize = 200;
 /// The most bytes that a group's record needs beside its texts, and the same for each member in it.
-const RECORD_BYTES: usize = 512;
+pub(super) const RECORD_BYTES: usize = 512;
 const RECORD_MEMBER_BYTES: usize = 24;
 /// From this version on, a new member first gets its id and then joins with it.
-const ID_FIRST_VERSION: i16 = 4;
+pub(super) const ID_FIRST_VERSION: i16 = 4;
 /// From this version on, a leader can be told to assign nothing.
 const SKIPS_ASSIGNMENT_VERSION: i16 = 9;
 /// The answer to a join for which its owner has no room.
-const NO_ROOM: ErrorCode = ErrorCode::GROUP_MAX_SIZE_REACHED;
+pub(super) const NO_ROOM: ErrorCode = ErrorCode::GROUP_MAX_SIZE_REACHED;
 
 impl Group {
     /// The answer goes to `ticket`, now or when the rebalance completes.
-    pub(super) fn join(&mut self, request: &Request, joiner: &Joiner, ticket: Ticket, step: &mut Step<'_>) {
-        if let Err(error_code) = self.try_join(request, joiner, ticket, step) {
+    pub(super) fn join(
+        &mut self,
+        request: &Request,
+        joiner: &Joiner,
+        catalog: &dyn Catalog,
+        ticket: Ticket,
+        step: &mut Step<'_>,
+    ) {
+        if let Err(error_code) = self.try_join(request, joiner, catalog, ticket, step) {
             step.refuse_join(ticket, error_code, &request.member_id);
         }
     }
@@ -37,6 +45,7 @@ impl Group {
         &mut self,
         request: &Request,
         joiner: &Joiner,
+        catalog: &dyn Catalog,
         ticket: Ticket,
         step: &mut Step<'_>,
     ) -> Result<(), ErrorCode> {
@@ -51,6 +60,14 @@ impl Group {
             return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
         }
         let (instance_id, member) = (request.group_instance_id.as_deref(), new_member(request, joiner, ticket, step));
+        if !self.consumers.members.is_empty() {
+            let response = self.join_mixed(request, joiner, &member, catalog, step)?;
+            step.effects.answers.push((ticket, Deferred::Join(response)));
+            return Ok(());
+        }
+        if self.consumers.is_used {
+            self.become_classic(step);
+        }
         let id = &request.member_id;
         if !id.is_empty() {
             let Some(promise) = self.promised.get(id).filter(|_| instance_id.is_none()) else {
@@ -58,8 +75,7 @@ impl Group {
             };
             return self.add(id.clone(), member, &promise.held.clone(), request, step);
         }
-        let name = instance_id.unwrap_or(&joiner.client_id);
-        let id = format!("{}-{}", &name[..name.floor_char_boundary(ID_PREFIX_BYTES_MAX)], joiner.unique);
+        let id = new_id(request, joiner);
         if let Some(former) = instance_id.and_then(|instance| self.instances.get(instance)).cloned() {
             let before = self.members.get(&former).map(|it| it.held(&former)).unwrap_or_default();
             let member = with_room(&id, member, &before, step)?;
@@ -237,7 +253,7 @@ impl Group {
     }
 
     /// Of the protocols that all members have, the one that most of them prefer.
-    fn chosen_protocol(&self) -> Option<String> {
+    pub(super) fn chosen_protocol(&self) -> Option<String> {
         let names = self.members.values().next()?.protocols.iter().map(|(name, _)| name);
         let common =
             Vec::from_iter(names.filter(|name| self.members.values().all(|it| it.metadata(Some(name)).is_some())));
@@ -265,6 +281,11 @@ impl Group {
             ..Response::default()
         }
     }
+}
+
+pub(super) fn new_id(request: &Request, joiner: &Joiner) -> String {
+    let name = request.group_instance_id.as_ref().unwrap_or(&joiner.client_id);
+    format!("{}-{}", &name[..name.floor_char_boundary(ID_PREFIX_BYTES_MAX)], joiner.unique)
 }
 
 /// The member with its owner, if that has room for what the member needs more than `before`.

@@ -1,31 +1,24 @@
 //! The offsets of one group.
 
-use liftbridge_auth::Owner;
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 
-use super::group::{ENTRY_BYTES, Group, Step};
-use super::record::{Committed, GroupRecord, with_owners};
-use super::room::{Held, Room};
+use super::group::{Group, Step};
+use super::record::{Committed, GroupRecord, KeptOffset, with_owners, with_pending};
+use super::room::{ENTRY_BYTES, Held, Room};
+use crate::pending::Transaction;
 
 /// The most bytes of the text that a client stores with an offset. Kafka has the same limit.
 pub const METADATA_BYTES_MAX: usize = 4096;
 /// So much of that text is part of each offset's memory. A short text can then change its length without any room.
 const METADATA_BYTES_INCLUDED: usize = 64;
 
-/// An offset in memory.
-#[derive(Clone, Debug)]
-pub struct KeptOffset {
-    pub committed: Committed,
-    pub(super) owner: Option<Owner>,
-}
-
 impl KeptOffset {
-    fn held(&self, topic: &str) -> Held {
+    pub(super) fn held(&self, topic: &str) -> Held {
         Held { owner: self.owner.clone(), bytes: offset_bytes(topic, &self.committed) }
     }
 }
 
-fn offset_bytes(topic: &str, committed: &Committed) -> usize {
+pub(super) fn offset_bytes(topic: &str, committed: &Committed) -> usize {
     ENTRY_BYTES + topic.len() + committed.metadata.len().saturating_sub(METADATA_BYTES_INCLUDED)
 }
 
@@ -34,17 +27,21 @@ impl Group {
         &mut self,
         place: (String, i32),
         committed: Committed,
+        transaction: Option<Transaction>,
         step: &mut Step<'_>,
     ) -> Result<(), ErrorCode> {
         if committed.metadata.len() > METADATA_BYTES_MAX {
             return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
         }
-        let itself = self.room_for_itself(&self.protocol_type, &mut step.room);
-        let (itself, Held { owner, .. }) = itself
-            .and_then(|itself| Some((itself, self.room_for_offset(&place, &committed, &mut step.room)?)))
-            .ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
+        let no_room = ErrorCode::INVALID_COMMIT_OFFSET_SIZE;
+        let itself = self.room_for_itself(&self.protocol_type, &mut step.room).ok_or(no_room)?;
+        if let Some(transaction) = transaction {
+            self.add_pending(place, committed, transaction, step)?;
+        } else {
+            let Held { owner, .. } = self.room_for_offset(&place, &committed, &mut step.room).ok_or(no_room)?;
+            self.store_offset(place, Some(KeptOffset { committed, owner }), step);
+        }
         self.owner = itself.owner;
-        self.store_offset(place, Some(KeptOffset { committed, owner }), step);
         Ok(())
     }
 
@@ -58,15 +55,22 @@ impl Group {
         room.resize(&before, offset_bytes(&place.0, committed))
     }
 
-    /// Sets or deletes an offset without any check. Its retention begins now.
+    /// Sets or deletes an offset without any check, and drops the pending ones. Its retention begins now.
     pub(super) fn store_offset(&mut self, place: (String, i32), mut kept: Option<KeptOffset>, step: &mut Step<'_>) {
-        if kept.is_some() || self.offsets.contains_key(&place) {
+        if kept.is_some() || self.offsets.contains_key(&place) || self.is_pending(&place) {
             kept.iter_mut().for_each(|kept| kept.committed.at = step.now);
-            let committed = kept.as_ref().map(|kept| kept.committed.clone());
-            let record = GroupRecord::Offset(self.id.clone(), place.clone(), committed).encode();
-            step.effects.records.push(with_owners(record, kept.iter().map(|kept| kept.owner.as_ref())));
-            self.set_offset(place, kept);
+            self.set_pending(&place, Vec::new());
+            self.set_offset(place.clone(), kept);
+            self.write_offset(place, step);
         }
+    }
+
+    /// Writes the offset of a partition, and its pending ones, as they are in memory.
+    pub(super) fn write_offset(&self, place: (String, i32), step: &mut Step<'_>) {
+        let (kept, pending) = (self.offsets.get(&place), self.pending.get(&place));
+        let record = GroupRecord::Offset(self.id.clone(), place, kept.map(|kept| kept.committed.clone())).encode();
+        let record = with_pending(record, pending.map_or(&[], Vec::as_slice));
+        step.effects.records.push(with_owners(record, kept.map(|kept| kept.owner.as_ref())));
     }
 
     /// Removes an offset, unless a member has subscribed to its topic.
@@ -91,20 +95,29 @@ impl Group {
         let subscriptions = self.members.values().filter_map(|member| member.protocols.first());
         let mut topics =
             Vec::from_iter(subscriptions.filter_map(|(_, it)| consumer_protocol::subscribed_topics(it)).flatten());
+        topics.extend(self.consumers.members.values().flat_map(|it| it.profile.topic_names()).map(str::to_owned));
         topics.sort_unstable();
         Some(topics)
     }
 
     pub(super) fn set_offset(&mut self, place: (String, i32), kept: Option<KeptOffset>) {
-        if let Some(Held { owner, bytes }) = self.offsets.remove(&place).map(|before| before.held(&place.0)) {
-            self.offsets_held.remove(owner.as_ref(), bytes as u64);
+        if let Some(before) = self.offsets.remove(&place) {
+            self.uncount_offset(&place.0, &before);
         }
-        let Some(KeptOffset { committed, owner }) = kept else { return };
-        let owner = owner.map(|owner| self.offsets_held.shared(owner));
-        self.offsets_held.add(owner.as_ref(), offset_bytes(&place.0, &committed) as u64);
+        let Some(mut kept) = kept else { return };
+        kept.owner = kept.owner.map(|owner| self.offsets_held.shared(owner));
+        self.count_offset(&place.0, &kept);
+        self.offsets.insert(place, kept);
+    }
+
+    pub(super) fn count_offset(&mut self, topic: &str, KeptOffset { committed, owner }: &KeptOffset) {
+        self.offsets_held.add(owner.as_ref(), offset_bytes(topic, committed) as u64);
         // A group that never had members has no record of its own.
         self.owner = self.owner.take().or_else(|| owner.clone());
         self.used_at = self.used_at.max(committed.at);
-        self.offsets.insert(place, KeptOffset { committed, owner });
+    }
+
+    pub(super) fn uncount_offset(&mut self, topic: &str, KeptOffset { committed, owner }: &KeptOffset) {
+        self.offsets_held.remove(owner.as_ref(), offset_bytes(topic, committed) as u64);
     }
 }

@@ -21,7 +21,7 @@ pub struct KafkaGroup {
     pub id: String,
     /// Its state, as Kafka names it.
     pub state: &'static str,
-    /// The number of its completed rebalances.
+    /// The number of its completed rebalances, or its epoch.
     pub generation: i32,
     /// The number of its members.
     pub member_count: usize,
@@ -162,7 +162,8 @@ impl Groups {
 impl Group {
     /// The group without its members and offsets.
     pub fn summary(&self) -> KafkaGroup {
-        let (id, state, member_count) = (self.id.clone(), self.phase.name(), self.members.len());
+        let (id, state, member_count) =
+            (self.id.clone(), self.phase.name(), self.members.len() + self.consumers.members.len());
         KafkaGroup { id, state, generation: self.generation, member_count, view: GroupView::default() }
     }
 
@@ -177,6 +178,12 @@ impl Group {
             false => MemberView { id: id.clone(), ..MemberView::default() },
         };
         let mut view = GroupView { members: self.members.iter().map(member).collect(), ..GroupView::default() };
+        view.members.extend(self.consumers.members.values().map(|member| MemberView {
+            id: member.profile.id.clone(),
+            streams: member.profile.topic_names().into_iter().map(str::to_owned).collect(),
+            partitions: member.named_partitions(),
+        }));
+        view.members.sort_unstable_by(|left, right| left.id.cmp(&right.id));
         for ((topic, partition), kept) in
             self.offsets.iter().filter(|((it, _), kept)| counts(it, &kept.committed, &id_of))
         {

@@ -7,6 +7,9 @@
 use liftbridge_auth::{Owner, Share};
 use liftbridge_keeper::SharedTable;
 
+/// The memory of a group, a member or an offset without its texts. An estimate.
+pub(super) const ENTRY_BYTES: usize = 256;
+
 pub(super) const MEMORY: SharedTable = SharedTable {
     label: "kafka_groups",
     name: "the memory for Kafka's groups in a partition of `__kafka_groups`",
@@ -19,6 +22,13 @@ pub(super) const GROUP_RECORD: SharedTable = SharedTable {
     name: "the one message that has all members of a Kafka group",
     unit: "bytes",
     remedy: "use fewer members or smaller subscriptions, or raise `clustering.replication.max.bytes`",
+};
+
+pub(super) const CONSUMER_RECORD: SharedTable = SharedTable {
+    label: GROUP_RECORD.label,
+    name: "the one message that has the topics and partitions of a member of a Kafka group",
+    unit: "bytes",
+    remedy: "subscribe to fewer topics in each member",
 };
 
 /// The memory of an entry, and the owner for which it counts.

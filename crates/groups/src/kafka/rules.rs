@@ -9,6 +9,10 @@ pub struct GroupRules {
     pub first_rebalance_delay_ms: i64,
     /// The session timeouts that members may choose.
     pub session_timeouts_ms: RangeInclusive<i32>,
+    /// The session timeout of members with `group.protocol=consumer`, which choose none.
+    pub consumer_session_timeout_ms: i32,
+    /// How often those members send a heartbeat.
+    pub consumer_heartbeat_interval_ms: i32,
     /// How long a group without members keeps its offsets.
     pub offsets_retention_ms: i64,
     /// The memory for the groups of one partition of `__kafka_groups`. One owner gets half of it at most.
@@ -23,6 +27,8 @@ impl Default for GroupRules {
         Self {
             first_rebalance_delay_ms: 3000,
             session_timeouts_ms: 6000..=1_800_000,
+            consumer_session_timeout_ms: 45_000,
+            consumer_heartbeat_interval_ms: 5000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             bytes_max: 128 * 1024 * 1024,
             record_bytes_max: 1024 * 1024,

@@ -8,22 +8,17 @@ use liftbridge_commitlog::Record;
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_kafka_codec::{DecodeError, ErrorCode};
 use liftbridge_keeper::{Effects, Holdings, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
-use liftbridge_types::Header;
+use liftbridge_partition::Marker;
+use liftbridge_types::{Header, ProducerId};
 
+use super::consumer::{Catalog, Consumer, Partition};
+use super::fencing::Committer;
 use super::group::{Deferred, Group, Joiner, Phase, Step};
-use super::offsets::KeptOffset;
-use super::record::{Committed, GroupRecord, StoredGroup, owners_in};
+use super::heartbeats::{Beat, Heard};
+use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup, owners_in, pending_in};
 use super::room::{MEMORY, Room};
 use super::rules::GroupRules;
-
-/// The client that commits offsets. A client that is no member has the generation -1.
-#[derive(Clone, Copy, Debug)]
-pub struct Committer<'a> {
-    pub generation: i32,
-    pub member_id: &'a str,
-    pub instance_id: Option<&'a str>,
-    pub owner: Option<&'a Owner>,
-}
+use crate::pending::{KeepsPositions, Transaction};
 
 /// An offset that an operator or a restore sets. `None` deletes it.
 #[derive(Clone, Debug)]
@@ -39,6 +34,7 @@ struct Entry {
     /// Its place in `timers`. Heartbeats do not move it, so nothing may be due then.
     timer: Option<Millis>,
     holdings: Holdings,
+    transactions: BTreeSet<Transaction>,
 }
 
 #[derive(Debug)]
@@ -46,6 +42,8 @@ pub struct Groups {
     rules: GroupRules,
     entries: BTreeMap<String, Entry>,
     timers: BTreeSet<(Millis, String)>,
+    /// The groups in which each producer has pending offsets.
+    producers: BTreeSet<(ProducerId, String)>,
     pub(super) holdings: Holdings,
     now: Millis,
     pub(super) effects: Effects<Deferred>,
@@ -67,7 +65,10 @@ impl Machine for Groups {
     fn begin(&mut self, now: Millis) {
         self.now = now;
         for id in Vec::from_iter(self.entries.keys().cloned()) {
-            self.change(&id, |group, _| group.members.values_mut().for_each(|member| member.heard_at = now));
+            self.change(&id, |group, step| {
+                group.members.values_mut().for_each(|member| member.heard_at = now);
+                group.resume_consumers(step);
+            });
         }
     }
 
@@ -92,10 +93,26 @@ impl Machine for Groups {
     }
 }
 
+impl KeepsPositions for Groups {
+    fn open_transactions(&self) -> Vec<Transaction> {
+        let ids = BTreeSet::from_iter(self.producers.iter().map(|(_, id)| id));
+        let open = ids.into_iter().filter_map(|id| self.entries.get(id)).flat_map(|entry| &entry.transactions);
+        BTreeSet::from_iter(open).into_iter().copied().collect()
+    }
+
+    fn end_transaction(&mut self, marker: &Marker) {
+        let producer = marker.producer.id;
+        let groups = self.producers.range((producer, String::new())..).take_while(|(it, _)| *it == producer);
+        for (_, id) in Vec::from_iter(groups.cloned()) {
+            self.change(&id, |group, step| group.end_transaction(marker, step));
+        }
+    }
+}
+
 impl Groups {
     pub fn new(rules: GroupRules, now: Millis) -> Self {
-        let (entries, timers, holdings, effects) = Default::default();
-        Self { rules, entries, timers, holdings, now, effects }
+        let (entries, timers, producers, holdings, effects) = Default::default();
+        Self { rules, entries, timers, producers, holdings, now, effects }
     }
 
     pub(super) fn take_in(&mut self, key: &[u8], value: &[u8], headers: &[Header]) -> Result<(), DecodeError> {
@@ -106,7 +123,22 @@ impl Groups {
             }
             Some(GroupRecord::Offset(id, place, committed)) => {
                 let kept = committed.map(|committed| KeptOffset { committed, owner: owners.next().flatten() });
-                self.entry(&id).group.set_offset(place, kept);
+                let group = &mut self.entry(&id).group;
+                group.set_pending(&place, pending_in(headers)?);
+                group.set_offset(place, kept);
+            }
+            Some(GroupRecord::Epoch(id, stored)) => {
+                let group = &mut self.entry(&id).group;
+                group.consumers.is_used = stored.is_some();
+                if let Some(StoredEpoch { epoch, at }) = stored {
+                    (group.generation, group.used_at) = (epoch, at);
+                    (group.owner, group.assignments_held.owner) = (owners.next().flatten(), owners.next().flatten());
+                }
+            }
+            Some(GroupRecord::Consumer(id, slot, stored)) => {
+                let members = &mut self.entry(&id).group.consumers.members;
+                members.remove(&slot);
+                members.extend(stored.map(|it| (slot, Consumer::restored(slot, *it, owners.next().flatten()))));
             }
             None => {}
         }
@@ -122,9 +154,9 @@ impl Groups {
         self.entries.values().map(|entry| &entry.group)
     }
 
-    pub fn join(&mut self, request: &join_group::Request, joiner: &Joiner, ticket: Ticket) {
+    pub fn join(&mut self, request: &join_group::Request, joiner: &Joiner, catalog: &dyn Catalog, ticket: Ticket) {
         self.change_for(joiner.owner.as_ref(), &request.group_id, |group, step| {
-            group.join(request, joiner, ticket, step)
+            group.join(request, joiner, catalog, ticket, step)
         });
     }
 
@@ -132,8 +164,18 @@ impl Groups {
         self.change_for(owner, &request.group_id, |group, step| group.sync(request, ticket, step));
     }
 
-    pub fn heartbeat(&mut self, request: &heartbeat::Request) -> Result<(), ErrorCode> {
+    /// The caller has checked [`Beat::broken_rule`].
+    pub fn consumer_heartbeat(&mut self, beat: &Beat, catalog: &dyn Catalog) -> Result<Heard, ErrorCode> {
+        self.change_for(beat.joiner.owner.as_ref(), &beat.request.group_id, |group, step| {
+            group.beat(beat, catalog, step)
+        })
+    }
+
+    pub fn heartbeat(&mut self, request: &heartbeat::Request, catalog: &dyn Catalog) -> Result<(), ErrorCode> {
         let group = &mut self.entries.get_mut(&request.group_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?.group;
+        if group.consumers.is_used {
+            return self.change(&request.group_id, |group, step| group.heartbeat_mixed(request, catalog, step));
+        }
         group.hear((&request.member_id, request.group_instance_id.as_deref()), request.generation_id, self.now)?;
         if group.phase == Phase::PreparingRebalance { Err(ErrorCode::REBALANCE_IN_PROGRESS) } else { Ok(()) }
     }
@@ -149,20 +191,16 @@ impl Groups {
     pub fn commit(
         &mut self,
         id: &str,
-        Committer { generation, member_id, instance_id, owner }: Committer<'_>,
+        committer: Committer<'_>,
         offsets: Vec<((String, i32), Committed)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        self.change_for(owner, id, |group, step| {
-            if generation >= 0 || group.phase != Phase::Empty {
-                group.hear((member_id, instance_id), generation, step.now)?;
-            }
-            // Members commit before they join again, so only the second half of a rebalance refuses commits.
-            if group.phase == Phase::CompletingRebalance {
-                return Err(ErrorCode::REBALANCE_IN_PROGRESS);
-            }
+        self.change_for(committer.owner, id, |group, step| {
+            let partitions =
+                offsets.iter().map(|((_, number), it)| Partition { stream_id: it.stream_id, number: *number });
+            group.check_commit(committer, partitions, step.now)?;
             Ok(offsets
                 .into_iter()
-                .map(|(place, committed)| ErrorCode::of(&group.commit(place, committed, step)))
+                .map(|(place, committed)| ErrorCode::of(&group.commit(place, committed, committer.transaction, step)))
                 .collect())
         })
     }
@@ -219,7 +257,7 @@ impl Groups {
         }
         for id in emptied {
             let has_offset = |group: &Group| group.offsets.iter().any(|((topic, _), it)| counts(topic, &it.committed));
-            if self.get(&id).is_some_and(|group| !has_offset(group)) {
+            if self.get(&id).is_some_and(|group| !has_offset(group) && group.pending.is_empty()) {
                 self.change(&id, Group::delete);
             }
         }
@@ -252,25 +290,35 @@ impl Groups {
         self.change_for(None, id, change)
     }
 
-    /// Changes a group, which need not exist. Then brings its timer and its memory up to date.
+    /// Changes a group, which need not exist. Then brings its type, its timer, its memory and its producers up to date.
     fn change_for<T>(
         &mut self,
         owner: Option<&Owner>,
         id: &str,
         change: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
     ) -> T {
-        let Entry { mut group, timer, holdings } = std::mem::take(self.entry(id));
+        let Entry { mut group, timer, holdings, transactions } = std::mem::take(self.entry(id));
         let mut step =
             Step { now: self.now, room: self.room_of(owner), rules: &self.rules, effects: &mut self.effects };
         let result = change(&mut group, &mut step);
+        group.maybe_become_classic(&mut step);
         let Step { room, .. } = step;
         self.note_refusal(room);
         self.holdings.remove_all(&holdings);
         timer.map(|due| self.timers.remove(&(due, id.to_owned())));
+        for transaction in transactions {
+            self.producers.remove(&(transaction.producer.id, id.to_owned()));
+        }
         if group.is_void() {
             self.entries.remove(id);
         } else {
-            let entry = Entry { timer: group.deadline(&self.rules), holdings: group.holdings(), group };
+            let entry = Entry {
+                timer: group.deadline(&self.rules),
+                holdings: group.holdings(),
+                transactions: group.transactions(),
+                group,
+            };
+            self.producers.extend(entry.transactions.iter().map(|it| (it.producer.id, id.to_owned())));
             self.holdings.add_all(&entry.holdings);
             self.timers.extend(entry.timer.map(|due| (due, id.to_owned())));
             *self.entry(id) = entry;

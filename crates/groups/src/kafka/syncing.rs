@@ -16,6 +16,11 @@ impl Group {
     }
 
     fn try_sync(&mut self, request: &Request, ticket: Ticket, step: &mut Step<'_>) -> Result<(), ErrorCode> {
+        if self.consumers.is_used {
+            let response = self.sync_mixed(request, step)?;
+            step.effects.answers.push((ticket, Deferred::Sync(response)));
+            return Ok(());
+        }
         let named = (request.member_id.as_str(), request.group_instance_id.as_deref());
         self.hear(named, request.generation_id, step.now)?;
         let has_other_type = request.protocol_type.as_ref().is_some_and(|it| *it != self.protocol_type);

@@ -1,3 +1,6 @@
+mod consumer_simulation;
+mod consumers;
+mod pending;
 mod shares;
 mod simulation;
 
@@ -10,11 +13,26 @@ use liftbridge_types::Message;
 use super::group::{Deferred, Joiner, Phase};
 use super::record::{Committed, GroupRecord};
 use super::rules::GroupRules;
-use super::state::{Committer, Groups, OffsetChange};
+use super::state::{Groups, OffsetChange};
+use super::{Beat, Catalog, Committer, Partition, Topic};
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 60_000;
+
+/// The topics `a` and `b`, with the ids 0 and 1, and this many partitions each.
+struct Topics(i32);
+
+impl Catalog for Topics {
+    fn find(&self, name: &str) -> Option<Topic> {
+        let (stream_id, _) = (0..).zip(["a", "b"]).find(|(_, known)| *known == name)?;
+        Some(Topic { name: name.to_owned(), stream_id, partition_count: self.0 })
+    }
+
+    fn is_visible(&self, _: &str) -> bool {
+        true
+    }
+}
 
 fn rules() -> GroupRules {
     GroupRules { first_rebalance_delay_ms: 0, ..GroupRules::default() }
@@ -64,7 +82,7 @@ impl Groups {
     fn join_as(&mut self, member_id: &str, instance: Option<&str>, ticket: Ticket) {
         let joiner =
             Joiner { version: if instance.is_some() { 9 } else { 3 }, unique: ticket.to_string(), ..Joiner::default() };
-        self.join(&join_request(member_id, instance), &joiner, ticket);
+        self.join(&join_request(member_id, instance), &joiner, &Topics(2), ticket);
     }
 
     fn joined(&mut self) -> Vec<join_group::Response> {
@@ -77,12 +95,14 @@ impl Groups {
     fn beat(&mut self, member_id: &str, instance: Option<&str>, generation_id: i32) -> ErrorCode {
         let (group_id, member_id, group_instance_id) =
             (GROUP.to_owned(), member_id.to_owned(), instance.map(str::to_owned));
-        ErrorCode::of(&self.heartbeat(&heartbeat::Request { group_id, generation_id, member_id, group_instance_id }))
+        ErrorCode::of(
+            &self.heartbeat(&heartbeat::Request { group_id, generation_id, member_id, group_instance_id }, &Topics(2)),
+        )
     }
 
     fn commit_as(&mut self, member_id: &str, generation: i32, offset: i64) -> ErrorCode {
         let offsets = vec![(("t".to_owned(), 0), Committed { offset, ..Committed::default() })];
-        self.commit(GROUP, Committer { generation, member_id, instance_id: None, owner: None }, offsets)
+        self.commit(GROUP, Committer { generation, member_id, ..Committer::default() }, offsets)
             .map_or_else(|code| code, |codes| codes[0])
     }
 
@@ -110,6 +130,7 @@ fn a_new_member_first_gets_an_id_and_the_first_rebalance_waits_for_more() {
     groups.join(
         &join_request("", None),
         &Joiner { version: 4, client_id: "app".into(), unique: "x".into(), ..Joiner::default() },
+        &Topics(2),
         1,
     );
     let [refused] = &groups.joined()[..] else { panic!("one answer") };

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    CursorName, Fetch, FetchCursor, FetchGoal, KafkaMove, MoveKafkaGroup, SetCursor, StartPosition,
+    CursorName, Fetch, FetchCursor, FetchGoal, Isolation, KafkaMove, MoveKafkaGroup, SetCursor, StartPosition,
 };
 use liftbridge_gate::Need;
 use liftbridge_types::{Offset, PartitionId, StreamId, cursor_of_group, parse_time};
@@ -134,8 +134,14 @@ pub(super) async fn move_group(call: &Call<'_>, wanted: Move) -> Result<Value, R
     }
     let mut targets = BTreeMap::new();
     for partition in (0..stream.partition_count).filter_map(PartitionId::new) {
-        let fetch =
-            Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, goal: FetchGoal::Position };
+        let fetch = Fetch {
+            stream: stream.name.clone(),
+            stream_id: stream.id,
+            partition,
+            start,
+            goal: FetchGoal::Position,
+            isolation: Isolation::ReadCommitted,
+        };
         targets.insert(partition, broker.reading().fetch(caller.admit(fetch)?).await.map_err(failed)?.start);
     }
     let before = match wanted.protocol.as_deref() {
@@ -178,6 +184,7 @@ async fn move_own_group(
             member: None,
             connection_id: None,
             owner: None,
+            producer: None,
         });
     }
     for set in moves.into_iter().filter(|_| !wanted.preview) {

@@ -78,7 +78,8 @@ impl Reader {
             (None, _) => 0..count,
         };
         let writer = ItemWriter::new(&stream.subject, partitions.clone(), request.embeds_json);
-        let (source, deadline) = (Arc::new(Source { caller, stream }), Instant::now() + PATIENCE);
+        let source = Arc::new(Source { caller, stream, isolation: request.isolation });
+        let deadline = Instant::now() + PATIENCE;
         let starts =
             stream::iter(partitions.clone()).map(|partition| start_of(&source, partition, &request.start, deadline));
         let offsets: Vec<Offset> = starts.buffered(LOOKUPS_AT_ONCE).try_collect().await?;

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use liftbridge_broker::StartPosition;
+use liftbridge_broker::{Isolation, StartPosition};
 use liftbridge_types::parse_time;
 
 use super::position::Position;
@@ -65,6 +65,7 @@ pub(crate) struct ReadRequest {
     /// `None` = all partitions.
     pub(super) partition: Option<u32>,
     pub(super) start: Start,
+    pub(super) isolation: Isolation,
     /// Whether a value that is JSON is sent as itself.
     pub(super) embeds_json: bool,
     /// The most messages of a page or an export.
@@ -76,15 +77,17 @@ pub(crate) struct ReadRequest {
 }
 
 impl ReadRequest {
-    /// A read without limits, for the console. `from` is as in the API.
+    /// A read without limits, for the console. `from`, and `isolation` in the query, are as in the API.
     pub(crate) fn new(head: &Parts, stream: &str, partition: Option<u32>, from: &str) -> Result<Self, Refusal> {
         let invalid = || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z");
         let (asker, stream, start) = (Asker::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
+        let query = head.uri.query().unwrap_or_default().as_bytes();
         Ok(Self {
             asker,
             stream,
             partition,
             start,
+            isolation: isolation(&mut Parameters::parse_ignoring_others(query, &[&["isolation"]])?)?,
             embeds_json: false,
             limit: u64::MAX,
             wait: Duration::ZERO,
@@ -113,6 +116,7 @@ impl ReadRequest {
             stream: stream_of(head),
             partition: parameters.partition()?,
             start: resumed.or(from).unwrap_or(Start::At(usual)),
+            isolation: isolation(&mut parameters)?,
             embeds_json: parameters.is("values", "json", "text")?,
             limit: u64::MAX,
             wait: Duration::ZERO,
@@ -131,6 +135,11 @@ impl ReadRequest {
         let misplaced = |name| Refusal::bad_parameter(format!("`{name}` has no meaning for {}", way.name()));
         parameters.left_over().map_or(Ok(request), |name| Err(misplaced(name)))
     }
+}
+
+fn isolation(parameters: &mut Parameters) -> Result<Isolation, Refusal> {
+    let reads_all = parameters.is("isolation", "read_uncommitted", "read_committed")?;
+    Ok(if reads_all { Isolation::ReadUncommitted } else { Isolation::ReadCommitted })
 }
 
 fn start(text: &str) -> Option<Start> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, StartPosition, StreamOutline};
+use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, StartPosition, StreamOutline};
 use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -25,6 +25,7 @@ const ARCHIVE_WAIT_TIME: Duration = Duration::from_secs(1);
 pub(super) struct Source {
     pub(super) caller: Caller,
     pub(super) stream: StreamOutline,
+    pub(super) isolation: Isolation,
 }
 
 impl Source {
@@ -36,8 +37,14 @@ impl Source {
     ) -> Result<Fetched, Refusal> {
         let StreamOutline { name, id, partition_count, .. } = &self.stream;
         let known = PartitionId::new(partition).ok_or_else(|| Refusal::no_partition(partition, *partition_count))?;
-        let fetch =
-            self.caller.gate.admit(Fetch { stream: name.clone(), stream_id: *id, partition: known, start, goal })?;
+        let fetch = self.caller.gate.admit(Fetch {
+            stream: name.clone(),
+            stream_id: *id,
+            partition: known,
+            start,
+            goal,
+            isolation: self.isolation,
+        })?;
         self.caller.broker.reading().fetch(fetch).await.map_err(|error| match error {
             FetchError::NotFound => Refusal::deleted(),
             FetchError::Unavailable { reason } => {

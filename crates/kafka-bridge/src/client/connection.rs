@@ -23,7 +23,8 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const CALL_TIME_MAX: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Later versions of these requests have another shape: lists of keys, or topic ids.
-const VERSIONS_MAX: [(&str, i16); 3] = [("FindCoordinator", 3), ("OffsetCommit", 9), ("OffsetFetch", 7)];
+const VERSIONS_MAX: [(&str, i16); 4] =
+    [("Produce", 12), ("FindCoordinator", 3), ("OffsetCommit", 9), ("OffsetFetch", 7)];
 
 trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 

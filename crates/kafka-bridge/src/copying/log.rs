@@ -110,7 +110,7 @@ impl<'a> Log<'a> {
     /// Returns the offset of the first batch, once all are committed.
     pub(super) async fn produce(&self, batches: Vec<KafkaBatch>) -> Result<i64, Trouble> {
         let partition_data = vec![PartitionProduceData { index: self.partition, records: Records::Batches(batches) }];
-        let topic_data = vec![TopicProduceData { name: self.topic.to_owned(), partition_data }];
+        let topic_data = vec![TopicProduceData { name: self.topic.to_owned(), partition_data, ..Default::default() }];
         let request = produce::Request { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
         let stored = Trouble::only(
             Trouble::only(self.cluster.call(&self.leader, &request).await?.responses)?.partition_responses,

@@ -1,4 +1,4 @@
-//! `FindCoordinator`: names the broker that coordinates a group.
+//! `FindCoordinator`: names the broker that coordinates a group or a transactional id.
 
 use crate::{ErrorCode, messages};
 

@@ -1,4 +1,4 @@
-//! `InitProducerId`: gives an idempotent producer its id.
+//! `InitProducerId`: gives an idempotent or transactional producer its id and epoch.
 
 use crate::{ErrorCode, messages};
 

@@ -1,6 +1,6 @@
 //! `Produce`: stores record batches.
 
-use crate::{ErrorCode, Records, messages};
+use crate::{ErrorCode, Records, Uuid, messages};
 
 messages! {
     pub struct Request {
@@ -11,7 +11,8 @@ messages! {
     }
 
     pub struct TopicProduceData {
-        name: String,
+        name: String [..=12],
+        topic_id: Uuid [13..],
         partition_data: Vec<PartitionProduceData>,
     }
 
@@ -26,7 +27,8 @@ messages! {
     }
 
     pub struct TopicProduceResponse {
-        name: String,
+        name: String [..=12],
+        topic_id: Uuid [13..],
         partition_responses: Vec<PartitionProduceResponse>,
     }
 

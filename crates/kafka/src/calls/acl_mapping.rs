@@ -20,6 +20,7 @@ const RESOURCE_TYPES: RangeInclusive<i8> = 2..=7;
 const ALL_OPERATIONS: RangeInclusive<i8> = ALL..=15;
 /// An ACL that decides nothing here, such as `IdempotentWrite`, must still be listed and deleted: tools such as
 /// Terraform read it back. So it is kept as a rule about a group with this name, followed by `TYPE/OPERATION/NAME`.
+/// ACLs for transactional ids are kept in the same way, and the gate knows those for `All` and `Write`.
 const KEPT: &str = "__kafka-acl/";
 // The types of patterns. A filter with `MATCH` finds the ACLs that apply to a name.
 const MATCH: i8 = 2;

@@ -1,12 +1,23 @@
 //! `ApiVersions`: the first request of every client.
 
-use liftbridge_kafka_codec::messages::api_versions::{ApiVersion, Request, Response};
-use liftbridge_kafka_codec::{APIS, Api, Call as _, ErrorCode, Frame, RequestHeader};
+use std::ops::RangeInclusive;
+
+use liftbridge_broker::TRANSACTIONS_LEVEL;
+use liftbridge_kafka_codec::messages::api_versions::{
+    ApiVersion, FinalizedFeatureKey, Request, Response, SupportedFeatureKey,
+};
+use liftbridge_kafka_codec::{APIS, Call as _, ErrorCode, Frame, RequestHeader};
 
 use super::PRODUCE;
-use crate::context::Context;
+use crate::offer::Offer;
+use crate::session::Session;
 
-pub(super) fn api_versions(context: &Context, request: &Request, version: i16) -> Response {
+/// By this feature, Java's client and franz-go choose the second generation of transactions.
+const TRANSACTION_FEATURE: &str = "transaction.version";
+/// Older clients fail on a feature whose lowest version is 0.
+const SUPPORTED_FEATURES_VERSION: i16 = 4;
+
+pub(super) fn api_versions(Session { context, offer, .. }: &Session, request: &Request, version: i16) -> Response {
     let is_other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != context.broker.cluster_id());
     let is_me = |node: &liftbridge_broker::KafkaNode| node.number == request.node_id && node.id == *context.broker.id();
     let error_code =
@@ -15,7 +26,7 @@ pub(super) fn api_versions(context: &Context, request: &Request, version: i16) -
         } else if is_other_cluster || (request.node_id >= 0 && !context.broker.kafka().nodes().iter().any(is_me)) {
             ErrorCode::REBOOTSTRAP_REQUIRED
         } else {
-            return Response { api_keys: APIS.iter().map(offered).collect(), ..Response::default() };
+            return listed(*offer, version);
         };
     Response { error_code, ..Response::default() }
 }
@@ -24,16 +35,32 @@ pub(super) fn api_versions(context: &Context, request: &Request, version: i16) -
 pub(super) fn refuse_version(header: RequestHeader) -> Frame {
     let response = Response {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
-        api_keys: vec![offered(&Request::API)],
+        api_keys: vec![offered(Request::API.key, &Request::API.versions)],
         ..Response::default()
     };
     RequestHeader { version: 0, ..header }.response::<Request>(&response)
 }
 
-fn offered(api: &Api) -> ApiVersion {
+fn listed(offer: Offer, version: i16) -> Response {
+    let api_keys = APIS.iter().filter_map(|api| Some(offered(api.key, &offer.versions(api)?))).collect();
+    let response = Response { api_keys, ..Response::default() };
+    if offer.level < TRANSACTIONS_LEVEL {
+        return response;
+    }
+    let name = TRANSACTION_FEATURE.to_owned();
+    let supported = SupportedFeatureKey { name: name.clone(), min_version: 0, max_version: 2 };
+    Response {
+        supported_features: (version >= SUPPORTED_FEATURES_VERSION).then(|| vec![supported]),
+        finalized_features_epoch: Some(offer.level.into()),
+        finalized_features: Some(vec![FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 }]),
+        ..response
+    }
+}
+
+fn offered(api_key: i16, versions: &RangeInclusive<i16>) -> ApiVersion {
     // Without version 0 in the range, librdkafka before 2.11 silently stops compressing. It never sends that version.
-    let min_version = if api.key == PRODUCE { 0 } else { *api.versions.start() };
-    ApiVersion { api_key: api.key, min_version, max_version: *api.versions.end() }
+    let min_version = if api_key == PRODUCE { 0 } else { *versions.start() };
+    ApiVersion { api_key, min_version, max_version: *versions.end() }
 }
 
 fn is_name(text: &str) -> bool {

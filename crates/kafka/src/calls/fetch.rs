@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::select_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{LedPartition, ReadBatches, ReadFailure, SubscribeError};
+use liftbridge_broker::{Isolation, LedPartition, ReadBatches, ReadFailure, SubscribeError};
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BATCH_BYTES_MAX, kafka_offset};
 use liftbridge_gate::{Delay, Need};
@@ -20,7 +20,7 @@ use liftbridge_kafka_codec::{ErrorCode, Records};
 use liftbridge_types::{Codec, Offset};
 use tokio::time::{Instant, timeout_at};
 
-use super::list_offsets::led_under;
+use super::list_offsets::{isolated, led_under};
 use crate::failure::Failure;
 use crate::session::Client;
 
@@ -48,7 +48,7 @@ struct Reading {
     next: Offset,
     /// How many more bytes it may add. 0 = it is complete.
     room: usize,
-    /// Only batches with records.
+    /// Only batches with records. The marker of a transaction has one.
     batches: Vec<KafkaBatch>,
     /// The last batch, if it has no records. It leads the consumer over the offsets before its end. A consumer needs no
     /// other empty batch, and kafka-go crashes on two in a row.
@@ -83,7 +83,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
                 led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)
             });
             readings.push(Reading::new(position, partition, &led));
-            leaders.push(led.ok());
+            leaders.push(led.ok().map(|led| isolated(led, request.isolation_level)));
         }
         names.push(admitted.map(|(_, name)| name).unwrap_or_default());
     }
@@ -321,13 +321,15 @@ impl Reading {
         let data =
             PartitionData { partition_index: self.index, error_code, high_watermark: -1, ..PartitionData::default() };
         let Some(led) = led.filter(|_| error_code == ErrorCode::NONE) else { return data };
-        // In this order, so that the stable offset is never beyond the high watermark.
-        let (readable_end, status, batches) = (led.readable_end(), led.status(), self.batches);
-        let messages = batches.iter().map(|batch| u64::from(batch.head().record_count)).sum();
+        let (status, batches) = (led.status(), self.batches);
+        let heads = batches.iter().map(KafkaBatch::head).filter(|head| !head.is_control);
+        let messages = heads.map(|head| u64::from(head.record_count)).sum();
         led.count_delivered(messages, batches.iter().map(|batch| batch.wire_bytes() as u64).sum());
         PartitionData {
             high_watermark: kafka_offset(status.high_watermark),
-            last_stable_offset: kafka_offset(readable_end),
+            last_stable_offset: kafka_offset(status.decided.decided_end),
+            // The server has left their batches out.
+            aborted_transactions: (led.isolation == Isolation::ReadCommitted).then(Vec::new),
             log_start_offset: kafka_offset(status.log_start),
             records: Records::Batches(batches),
             ..data

@@ -2,7 +2,7 @@
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_gate::Need;
-use liftbridge_groups::kafka::{Group, Phase};
+use liftbridge_groups::kafka::{Group, Groups, Phase};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::delete_groups::{self, DeletableGroupResult};
 use liftbridge_kafka_codec::messages::describe_groups::{self, DescribedGroup, DescribedGroupMember};
@@ -13,8 +13,8 @@ use super::distinct;
 use super::group_members::admit_question;
 use crate::session::Client;
 
-/// The only type of groups here. The other types have their own requests.
-const GROUP_TYPE: &str = "classic";
+/// The types of groups. The second one has its own requests.
+const GROUP_TYPES: [&str; 2] = ["classic", "consumer"];
 /// From this version on, an unknown group is an error. Before, it is a group in the state `Dead`.
 const NOT_FOUND_VERSION: i16 = 6;
 
@@ -27,7 +27,8 @@ pub(super) async fn describe(
     for group_id in distinct(request.groups, String::clone) {
         let found = async {
             admit_question(client, &group_id)?;
-            client.context.with_groups(&group_id, |groups| groups.get(&group_id).map(described)).await
+            let find = |groups: &mut Groups| groups.get(&group_id).filter(|it| !it.consumers.is_used).map(described);
+            client.context.with_groups(&group_id, find).await
         };
         let dead = || DescribedGroup { group_state: "Dead".to_owned(), ..DescribedGroup::default() };
         let group = match found.await {
@@ -70,15 +71,16 @@ pub(super) async fn list(client: &Client, request: list_groups::Request, _versio
         filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(value))
     };
     let phases = Phase::ALL.map(|phase| passes(&request.states_filter, phase.name()).then_some(phase));
-    let (is_type_wanted, mut groups) = (passes(&request.types_filter, GROUP_TYPE), Vec::new());
+    let ([classic, consumer], mut groups) = (GROUP_TYPES.map(|it| (it, passes(&request.types_filter, it))), Vec::new());
     let listing = client.context.visit_groups(|group| {
+        let (group_type, is_type_wanted) = if group.consumers.is_used { consumer } else { classic };
         let may_see = || client.caller.may(Need::on(Action::DescribeConsumerGroups, &group.id));
         if is_type_wanted && phases.contains(&Some(group.phase)) && may_see() {
             groups.push(ListedGroup {
                 group_id: group.id.clone(),
                 protocol_type: group.protocol_type.clone(),
                 group_state: group.phase.name().to_owned(),
-                group_type: GROUP_TYPE.to_owned(),
+                group_type: group_type.to_owned(),
             });
         }
     });

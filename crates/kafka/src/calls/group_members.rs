@@ -8,8 +8,9 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::find_coordinator::{self, Coordinator};
 use liftbridge_kafka_codec::messages::leave_group::{self, MemberIdentity, MemberResponse};
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
+use liftbridge_transactions::{TransactionError, partition_of_name};
 
-use super::produce::NO_TRANSACTIONS;
+use super::transactions::admit_name;
 use crate::failure::Failure;
 use crate::session::Client;
 
@@ -50,20 +51,29 @@ pub(super) async fn find_coordinator(
 }
 
 async fn coordinator_of(client: &Client, key: &str, key_type: i8, version: i16) -> Result<(i32, String, i32), Failure> {
-    match key_type {
-        GROUP_KEY => admit_question(client, key)?,
-        // librdkafka, which sends old versions, gives up only after this code. Java would not show the text with it.
-        TRANSACTION_KEY if version < KEYS_VERSION => {
-            return Err(Failure::new(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, NO_TRANSACTIONS));
+    let (partition, stream) = match key_type {
+        GROUP_KEY => {
+            admit_question(client, key)?;
+            let stream = client.broker().kafka().make_groups_stream().await.map_err(|error| match error {
+                KafkaGroupsError::Taken => Failure::new(ErrorCode::POLICY_VIOLATION, error),
+                _ => Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error),
+            })?;
+            (partition_of_kafka_group(key, &stream), stream)
         }
-        TRANSACTION_KEY => return Err(Failure::new(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS)),
-        _ => return Err(Failure::new(ErrorCode::INVALID_REQUEST, "only groups have coordinators")),
+        TRANSACTION_KEY => {
+            admit_name(client, key)?;
+            let stream = client.broker().transactions().make_stream().await.map_err(|error| match error {
+                // librdkafka, which sends old versions, gives up only after this code. Java would hide the text.
+                TransactionError::LevelNotReached | TransactionError::StreamTaken if version < KEYS_VERSION => {
+                    Failure::new(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, error)
+                }
+                _ => error.into(),
+            })?;
+            (partition_of_name(key).to_wire(), stream)
+        }
+        _ => return Err(Failure::new(ErrorCode::INVALID_REQUEST, "only groups and transactions have coordinators")),
     };
-    let stream = client.broker().kafka().make_groups_stream().await.map_err(|error| match error {
-        KafkaGroupsError::Taken => Failure::new(ErrorCode::POLICY_VIOLATION, error),
-        _ => Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error),
-    })?;
-    let partition = stream.partitions.get(partition_of_kafka_group(key, &stream).unsigned_abs() as usize);
+    let partition = stream.partitions.get(partition.unsigned_abs() as usize);
     let nodes = client.nodes();
     let leader = nodes.reachable_one(partition.and_then(|partition| partition.leader.as_ref()));
     let (node, address) = leader.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
@@ -74,13 +84,15 @@ pub(super) async fn join(
     client: &Client,
     request: join_group::Request,
     version: i16,
-    (client_id, host): (String, String),
+    named: (String, String),
 ) -> join_group::Response {
-    let owner = Some(client.caller.owner().clone());
-    let joiner = Joiner { version, client_id, host, unique: uuid_text(rand::random()), owner };
+    let joiner = joiner(client, version, named);
     let joining = async {
         admit_member(client, &request.group_id)?;
-        client.context.deferred(&request.group_id, |groups, ticket| groups.join(&request, &joiner, ticket)).await
+        client
+            .context
+            .deferred(&request.group_id, |groups, ticket| groups.join(&request, &joiner, client, ticket))
+            .await
     };
     match joining.await {
         Ok(Deferred::Join(response)) => response,
@@ -94,6 +106,10 @@ pub(super) async fn join(
             }
         }
     }
+}
+
+pub(super) fn joiner(client: &Client, version: i16, (client_id, host): (String, String)) -> Joiner {
+    Joiner { version, client_id, host, unique: uuid_text(rand::random()), owner: Some(client.caller.owner().clone()) }
 }
 
 /// The form of Kafka's member ids. Some tools cut it off to show the client's name.
@@ -120,7 +136,7 @@ pub(super) async fn sync(client: &Client, request: sync_group::Request, _version
 pub(super) async fn heartbeat(client: &Client, request: heartbeat::Request, _version: i16) -> heartbeat::Response {
     let heard = async {
         admit_member(client, &request.group_id)?;
-        match client.context.with_groups(&request.group_id, |groups| groups.heartbeat(&request)).await {
+        match client.context.with_groups(&request.group_id, |groups| groups.heartbeat(&request, client)).await {
             // Java fails on that code here. No session ends while the groups are loaded.
             Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => Ok(()),
             heard => heard?,

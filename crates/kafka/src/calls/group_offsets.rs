@@ -1,4 +1,4 @@
-//! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
+//! `OffsetCommit`, `TxnOffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -7,24 +7,41 @@ use std::sync::Arc;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::AgreedStream;
-use liftbridge_groups::kafka::{Committed, Committer, KeptOffset, METADATA_BYTES_MAX};
-use liftbridge_kafka_codec::messages::offset_commit::{self, OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use liftbridge_groups::Transaction;
+use liftbridge_groups::kafka::{Committed, Committer, Group, KeptOffset, METADATA_BYTES_MAX};
+use liftbridge_kafka_codec::messages::offset_commit::{
+    self, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
+};
 use liftbridge_kafka_codec::messages::offset_delete::{self, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use liftbridge_kafka_codec::messages::offset_fetch::{
     self, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use liftbridge_kafka_codec::messages::txn_offset_commit::{
+    self, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_transactions::JoinTransaction;
 use liftbridge_types::PartitionId;
 
 use super::distinct;
 use super::group_members::{admit_member, admit_question};
+use super::transactions::{admit_name, denied, participant_of_group, producer_of};
+use crate::failure::Failure;
 use crate::session::Client;
 
 /// From this version on, `OffsetFetch` has a list of groups.
 const GROUPS_VERSION: i16 = 8;
 /// From this version on, topics are named by their ids.
 const IDS_VERSION: i16 = 10;
+/// From this version on, `OffsetCommit` may have the epoch of a member.
+const EPOCH_VERSION: i16 = 9;
+/// From this version on, `TxnOffsetCommit` adds its group to the transaction by itself.
+const JOINS_VERSION: i16 = 5;
+/// From this version on, it names topics by their ids, and has the codes of groups of the type `consumer`.
+const TRANSACTION_IDS_VERSION: i16 = 6;
 
 /// A topic of which the client may change offsets.
 fn readable_topic(client: &Client, name: &str, id: Option<Uuid>) -> Result<Arc<AgreedStream>, ErrorCode> {
@@ -52,15 +69,86 @@ fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Result<V
     }
 }
 
-/// As in Kafka, the last entry for a partition counts. Only that one is written, and all get its outcome.
 pub(super) async fn commit(client: &Client, request: offset_commit::Request, version: i16) -> offset_commit::Response {
-    let (group, admitted) = (&request.group_id, admit_member(client, &request.group_id));
+    let committer = Committer {
+        generation: request.generation_id_or_member_epoch,
+        member_id: &request.member_id,
+        instance_id: request.group_instance_id.as_deref(),
+        owner: Some(client.caller.owner()),
+        transaction: None,
+        is_classic_only: version < EPOCH_VERSION,
+    };
+    let admitted = admit_member(client, &request.group_id).map(|()| committer);
+    let topics = commit_topics(client, &request.group_id, admitted, request.topics, version >= IDS_VERSION).await;
+    offset_commit::Response { topics, throttle_time_ms: 0 }
+}
+
+pub(super) async fn commit_in_transaction(
+    client: &Client,
+    request: txn_offset_commit::Request,
+    version: i16,
+) -> txn_offset_commit::Response {
+    let admitted = join_transaction(client, &request, version).await.map(|transaction| Committer {
+        generation: request.generation_id_or_member_epoch,
+        member_id: &request.member_id,
+        instance_id: request.group_instance_id.as_deref(),
+        owner: Some(client.caller.owner()),
+        transaction: Some(transaction),
+        is_classic_only: false,
+    });
+    let partition = |it: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
+        partition_index: it.partition_index,
+        committed_offset: it.committed_offset,
+        committed_leader_epoch: it.committed_leader_epoch,
+        committed_metadata: it.committed_metadata,
+    };
+    let asked = request.topics.into_iter().map(|TxnOffsetCommitRequestTopic { name, topic_id, partitions }| {
+        OffsetCommitRequestTopic { name, topic_id, partitions: partitions.into_iter().map(partition).collect() }
+    });
+    let has_ids = version >= TRANSACTION_IDS_VERSION;
+    let topics = commit_topics(client, &request.group_id, admitted, asked.collect(), has_ids).await;
+    let partition = |OffsetCommitResponsePartition { partition_index, error_code }| {
+        let error_code = match error_code {
+            ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::STALE_MEMBER_EPOCH if !has_ids => ErrorCode::ILLEGAL_GENERATION,
+            code => code,
+        };
+        TxnOffsetCommitResponsePartition { partition_index, error_code }
+    };
+    let topics = topics.into_iter().map(|OffsetCommitResponseTopic { name, topic_id, partitions }| {
+        TxnOffsetCommitResponseTopic { name, topic_id, partitions: partitions.into_iter().map(partition).collect() }
+    });
+    txn_offset_commit::Response { topics: topics.collect(), throttle_time_ms: 0 }
+}
+
+/// The transaction's coordinator has to know the group's partition first, or no marker would come.
+async fn join_transaction(
+    client: &Client,
+    request: &txn_offset_commit::Request,
+    version: i16,
+) -> Result<Transaction, ErrorCode> {
+    admit_name(client, &request.transactional_id)?;
+    let participants = vec![participant_of_group(client, &request.group_id).await?];
+    let producer = producer_of(request.producer_id, request.producer_epoch)?;
+    let join = JoinTransaction { producer, client: None, participants, only_checks: version < JOINS_VERSION };
+    let joined = client.broker().transactions().join(client.caller.admit(join).map_err(denied)?).await;
+    let serial = joined.map_err(|it| Failure::of_transactional_write(it, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))?;
+    Ok(Transaction { producer, serial })
+}
+
+/// As in Kafka, the last entry for a partition counts. Only that one is written, and all get its outcome.
+async fn commit_topics(
+    client: &Client,
+    group: &str,
+    admitted: Result<Committer<'_>, ErrorCode>,
+    asked: Vec<OffsetCommitRequestTopic>,
+    has_ids: bool,
+) -> Vec<OffsetCommitResponseTopic> {
     let (mut topics, mut offsets) = (Vec::new(), Vec::new());
     // The index in `offsets` of each partition, and of each entry that has no error so far.
     let (mut by_partition, mut by_entry) = (HashMap::new(), Vec::new());
-    for topic in request.topics {
-        let id = (version >= IDS_VERSION).then_some(topic.topic_id);
-        let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
+    for topic in asked {
+        let id = has_ids.then_some(topic.topic_id);
+        let (stream, mut partitions) = (admitted.and_then(|_| readable_topic(client, &topic.name, id)), Vec::new());
         for asked in topic.partitions {
             let (offset, leader_epoch, metadata) =
                 (asked.committed_offset, asked.committed_leader_epoch, asked.committed_metadata.unwrap_or_default());
@@ -83,17 +171,16 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
         }
         topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
     }
-    if !offsets.is_empty() {
-        let (generation, instance_id) = (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
-        let owner = Some(client.caller.owner());
-        let committer = Committer { generation, member_id: &request.member_id, instance_id, owner };
+    if let Ok(committer) = admitted
+        && !offsets.is_empty()
+    {
         let outcome = client.context.with_groups(group, |groups| groups.commit(group, committer, offsets)).await;
         fill_in(
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
             outcome.flatten().map(|codes| by_entry.iter().filter_map(|index| codes.get(*index).copied()).collect()),
         );
     }
-    offset_commit::Response { topics, throttle_time_ms: 0 }
+    topics
 }
 
 pub(super) async fn delete(client: &Client, request: offset_delete::Request, _version: i16) -> offset_delete::Response {
@@ -131,8 +218,9 @@ pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, versi
                 first
             });
         };
-        for OffsetFetchRequestGroup { group_id, topics, .. } in joined(request.groups, |it| it.group_id.clone(), join) {
-            let found = offsets_of(client, &group_id, topics, version).await;
+        for asked in joined(request.groups, |it| it.group_id.clone(), join) {
+            let group_id = asked.group_id.clone();
+            let found = offsets_of(client, asked, request.require_stable, version).await;
             groups.push(OffsetFetchResponseGroup {
                 group_id,
                 error_code: ErrorCode::of(&found),
@@ -147,7 +235,8 @@ pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, versi
         ..Default::default()
     };
     let asked = request.topics.map(|topics| Vec::from_iter(topics.into_iter().map(named)));
-    let found = offsets_of(client, &request.group_id, asked.clone(), version).await;
+    let group = OffsetFetchRequestGroup { group_id: request.group_id, topics: asked.clone(), ..Default::default() };
+    let found = offsets_of(client, group, request.require_stable, version).await;
     let error_code = ErrorCode::of(&found);
     // Version 1 has no code for the whole group. Without one in each partition, its client would see no offsets.
     let refused = |topic| answer_topic(topic, |_| Err(error_code));
@@ -155,29 +244,33 @@ pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, versi
     offset_fetch::Response { topics: topics.into_iter().map(in_old_form).collect(), error_code, ..Default::default() }
 }
 
-/// `None` asks for all topics.
+/// No list of topics asks for all.
 async fn offsets_of(
     client: &Client,
-    group: &str,
-    asked: Option<Vec<OffsetFetchRequestTopics>>,
+    OffsetFetchRequestGroup { group_id, member_id, member_epoch, topics: asked }: OffsetFetchRequestGroup,
+    requires_stable: bool,
     version: i16,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
-    admit_question(client, group)?;
+    admit_question(client, &group_id)?;
     let stream_of = |topic: &OffsetFetchRequestTopics| match version >= IDS_VERSION && topic.name.is_empty() {
         true => client.topic_by_id(topic.topic_id).map(Some),
         false if client.sees(&topic.name) => Ok(client.broker().kafka().stream(&topic.name)),
         false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
     };
-    let reading = client.context.with_groups(group, |groups| {
-        let none = BTreeMap::new();
-        let offsets = groups.get(group).map_or(&none, |group| &group.offsets);
+    let reading = client.context.with_groups(&group_id, |groups| {
+        let none = Group::default();
+        let group @ Group { offsets, .. } = groups.get(&group_id).unwrap_or(&none);
+        group.check_fetch(member_id.as_deref().unwrap_or_default(), member_epoch)?;
         let answer = |mut topic: OffsetFetchRequestTopics| {
             let stream = stream_of(&topic);
             topic.partition_indexes = distinct(topic.partition_indexes, |index| *index);
             answer_topic(topic, |index| {
                 let Some(stream) = stream.clone()? else { return Ok(None) };
-                let kept = offsets.get(&(stream.name.as_str().to_owned(), index));
-                Ok(kept.map(|kept| &kept.committed).filter(|it| it.counts_for(Some(&stream))))
+                let place = (stream.name.as_str().to_owned(), index);
+                if requires_stable && group.is_pending(&place) {
+                    return Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
+                }
+                Ok(offsets.get(&place).map(|kept| &kept.committed).filter(|it| it.counts_for(Some(&stream))))
             })
         };
         let Some(asked) = asked else { return Ok(all_topics(client, offsets).into_iter().map(answer).collect()) };

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use futures_util::stream::{self, StreamExt};
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::LedPartition;
+use liftbridge_broker::{Isolation, LedPartition};
 use liftbridge_commitlog::{TimeGoal, TimedOffset, kafka_epoch, kafka_offset};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::list_offsets::{
@@ -30,6 +30,12 @@ const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
 /// How many partitions of a topic are looked up at once. A lookup by time may wait for the archive.
 const LOOKUPS_AT_ONCE: usize = 16;
 
+/// The partition for a consumer with this `isolation_level`.
+pub(super) fn isolated(mut led: LedPartition, level: i8) -> LedPartition {
+    led.isolation = if level == 0 { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
+    led
+}
+
 /// The partition, if this server leads it under the epoch that the client knows. -1 = the client knows none.
 pub(super) fn led_under(
     client: &Client,
@@ -53,7 +59,8 @@ pub(super) async fn list_offsets(client: &Client, request: Request, version: i16
     let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_PATIENCE);
     for topic in request.topics {
         let mut partitions = Vec::new();
-        let lookups = topic.partitions.iter().map(|it| tokio::time::timeout_at(end, find(client, &topic.name, it)));
+        let lookups = topic.partitions.iter().map(|it| find(client, &topic.name, it, request.isolation_level));
+        let lookups = lookups.map(|lookup| tokio::time::timeout_at(end, lookup));
         let answers: Vec<_> = stream::iter(Vec::from_iter(lookups)).buffered(LOOKUPS_AT_ONCE).collect().await;
         for (partition, found) in topic.partitions.iter().zip(answers) {
             let found = found.unwrap_or(Err(ErrorCode::OFFSET_NOT_AVAILABLE)).map_err(|code| match code {
@@ -72,8 +79,9 @@ async fn find(
     client: &Client,
     topic: &str,
     asked: &ListOffsetsPartition,
+    isolation_level: i8,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    let led = led(client, (topic, asked.partition_index), asked.current_leader_epoch)?;
+    let led = isolated(led(client, (topic, asked.partition_index), asked.current_leader_epoch)?, isolation_level);
     // The client would see the end of the partition go back.
     let caught_up = if led.has_caught_up() { Ok(()) } else { Err(ErrorCode::OFFSET_NOT_AVAILABLE) };
     let at = |offset, leader_epoch| ListOffsetsPartitionResponse {

@@ -1,30 +1,26 @@
-//! `Produce` and `InitProducerId`.
+//! `Produce`: checks batches, hands them to their partitions, and answers when they are stored.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_auth::Kind;
-use liftbridge_broker::{
-    AppendBatches, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, StreamPolicy, Writer,
-};
+use liftbridge_broker::{CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, StreamPolicy, Writer};
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaProducer, NO_TIME};
-use liftbridge_commitlog::{EncodedBatch, kafka_offset, kafka_time};
+use liftbridge_commitlog::{BatchRole, EncodedBatch, kafka_offset, kafka_time};
 use liftbridge_gate::Delay;
-use liftbridge_kafka_codec::messages::init_producer_id;
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
 use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
-use liftbridge_types::{AckPolicy, Codec, Offset, Stamp};
+use liftbridge_types::{Codec, Offset, Stamp};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::Reply;
 use super::produce_effort::{Effort, until};
+use super::produce_targets::{Target, Terms};
 use super::sequences::{Place, Stored};
 use crate::failure::Failure;
 use crate::session::{Client, Closing};
-use crate::topics::{check_not_reserved, topic_name};
 
 /// Older producers cannot know whether their consumers read Zstandard.
 const ZSTD_VERSION: i16 = 7;
@@ -33,7 +29,6 @@ const ZSTD_VERSION: i16 = 7;
 const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
 /// How many refusals of one response have a text. Otherwise a small request could ask for a huge response.
 const EXPLAINED_MAX: usize = 16;
-pub(super) const NO_TRANSACTIONS: &str = "transactions are not supported: remove `transactional.id` from the producer";
 
 /// The batches for one partition, after their check.
 #[derive(Debug)]
@@ -57,12 +52,21 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
     let wants_response = request.acks != 0;
     let (mut topics, mut effort) = (Vec::with_capacity(request.topic_data.len()), Effort::new(timeout, wants_response));
     let (mut partition_count, mut refused_count) = (0, 0);
+    let terms = Terms::of(client, &request, header.version);
+    let mut joined = terms.joined_targets(client, &request, &mut effort).await.into_iter();
     for topic in request.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();
-            let place = Place { topic: &topic.name, partition: partition.index };
-            let handed = hand_over(client, place, records.clone(), (request.acks, header.version), &mut effort).await;
+            let place = Place { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
+            let handing = async {
+                let target = match joined.next() {
+                    Some(target) => target?,
+                    None => terms.target(client, place, &mut effort).await?,
+                };
+                hand_over(client, place, target, records.clone(), terms, &mut effort).await
+            };
+            let handed = handing.await.map_err(|failure| terms.refusal(failure));
             if handed.is_err() {
                 note_refused(client, place, records);
             }
@@ -73,14 +77,14 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             effort.maybe_yield().await;
         }
         partition_count += partitions.len();
-        topics.push((topic.name, partitions));
+        topics.push((topic.name, topic.topic_id, partitions));
     }
     let delays = [client.produced.settle(), client.requests.spend(1)];
     let (throttle_time_ms, end) =
         (client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected)), effort.end);
     let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
-        for (name, partitions) in topics {
+        for (name, topic_id, partitions) in topics {
             let mut partition_responses = Vec::with_capacity(partitions.len());
             for (index, handed) in partitions {
                 match acknowledged(handed, end).await {
@@ -92,7 +96,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
                     }
                 }
             }
-            responses.push(TopicProduceResponse { name, partition_responses });
+            responses.push(TopicProduceResponse { name, topic_id, partition_responses });
         }
         Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
@@ -101,29 +105,15 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
 
 async fn hand_over(
     client: &mut Client,
-    place @ Place { topic, partition }: Place<'_>,
+    place: Place<'_>,
+    Target { topic, publisher }: Target,
     records: Bytes,
-    (acks, version): (i16, i16),
+    terms: Terms,
     effort: &mut Effort,
 ) -> Result<Handed, Failure> {
-    if !(-1..=1).contains(&acks) {
-        return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
-    }
-    topic_name(topic)?;
-    check_not_reserved(topic)?;
-    let ack_policy = if acks == -1 { AckPolicy::All } else { AckPolicy::Leader };
-    let admitted = client.pass.admit(AppendBatches { stream: topic.to_owned(), partition, ack_policy });
-    let admitted = admitted.map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
-    if client.broker().is_servers_stream(topic) {
-        return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
-    }
-    effort.begin(client, topic).await?;
-    let publisher = until(effort.end, async { Ok(client.broker().publishing().append_batches(admitted).await?) })
-        .await?
-        .without_others();
-    let intake = Intake { policy: publisher.policy(), now: kafka_time(client.broker().kafka().now()), version };
+    let intake = Intake { policy: publisher.policy(), now: kafka_time(client.broker().kafka().now()), terms };
     let Checked { batches, bytes } = until(effort.end, intake.check(client, records, effort)).await?;
-    effort.wait_for_quota(client, topic, bytes).await?;
+    effort.wait_for_quota(client, topic.as_str(), bytes).await?;
     let mut handed = Handed {
         outcomes: Vec::new(),
         stored: None,
@@ -131,7 +121,7 @@ async fn hand_over(
         log_start: publisher.log_start(),
     };
     for batch in batches {
-        let stamp = stamp_of(client, place, batch.encoded(), &mut handed)?;
+        let stamp = stamp_of(client, place, batch.encoded(), terms, &mut handed)?;
         let publishing = async { Ok(publisher.publish(batch, stamp).await?) };
         handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
@@ -142,10 +132,15 @@ fn stamp_of(
     client: &mut Client,
     place: Place<'_>,
     batch: &EncodedBatch,
+    terms: Terms,
     handed: &mut Handed,
 ) -> Result<Option<Stamp>, Failure> {
     let Some(producer) = batch.producer() else { return Ok(None) };
     let first = producer.to_stamp(None, false).map_err(|error| Failure::new(ErrorCode::INVALID_RECORD, error))?;
+    // Its sequences begin at 0 in each transaction, and no partition forgets a producer during one.
+    if batch.role() == BatchRole::Transactional && terms.is_second_generation() {
+        return Ok(Some(first));
+    }
     let (stamp, stored) = client.sequences.stamp(place, first, batch.offset_count());
     handed.stored = Some(stored);
     Ok(Some(stamp))
@@ -167,8 +162,7 @@ struct Intake {
     policy: StreamPolicy,
     /// In milliseconds since 1970.
     now: i64,
-    /// The version of the request.
-    version: i16,
+    terms: Terms,
 }
 
 impl Intake {
@@ -181,9 +175,12 @@ impl Intake {
             if checked.batches.is_empty() {
                 effort.allow(client, &batch)?;
             }
+            if batch.head().is_transactional && !self.terms.may_transact {
+                return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.into());
+            }
             let writer = if batch.leader_epoch == COPY_EPOCH { Writer::Mirror } else { Writer::Client };
             let codec = batch.head().codec;
-            if codec == Codec::Zstd && self.version < ZSTD_VERSION {
+            if codec == Codec::Zstd && self.terms.version < ZSTD_VERSION {
                 return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
             }
             if writer == Writer::Client && !records.is_empty() {
@@ -235,20 +232,4 @@ fn refused(index: i32, Failure { code, text, records }: Failure) -> PartitionPro
         error_message: text,
         ..Default::default()
     }
-}
-
-/// An id is a random number and costs no write, so every client may have one. Producing needs its own right.
-pub(super) async fn init_producer_id(
-    client: &Client,
-    request: init_producer_id::Request,
-    _version: i16,
-) -> init_producer_id::Response {
-    let id = match request.transactional_id {
-        Some(_) => Err(ErrorCode::INVALID_REQUEST),
-        None => client.ask_as_any_client().map_err(ErrorCode::from).and_then(|admitted| {
-            client.broker().publishing().new_producer(&admitted).map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
-        }),
-    };
-    let (producer_id, producer_epoch) = id.map_or((-1, -1), |id| (id.get().cast_signed(), 0));
-    init_producer_id::Response { error_code: ErrorCode::of(&id), producer_id, producer_epoch, ..Default::default() }
 }

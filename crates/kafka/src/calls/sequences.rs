@@ -10,6 +10,7 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use liftbridge_kafka_codec::Uuid;
 use liftbridge_types::Stamp;
 
 /// How many partitions a connection remembers without looking for entries that it no longer needs.
@@ -18,9 +19,10 @@ const REMEMBERED_MIN: usize = 1024;
 const REFUSED_MAX: usize = 16 * 1024;
 
 /// A partition as a request names it. It need not exist.
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Place<'a> {
     pub(super) topic: &'a str,
+    pub(super) topic_id: Uuid,
     pub(super) partition: i32,
 }
 
@@ -79,7 +81,7 @@ mod tests {
         let mut sequences = Sequences::default();
         let mut send = |sequence| {
             let first = Stamp::new(Default::default(), Default::default(), Sequence::wrapping(sequence));
-            let (stamp, stored) = sequences.stamp(Place { topic: "orders", partition: 0 }, first, 10);
+            let (stamp, stored) = sequences.stamp(Place::default(), first, 10);
             (stamp.after.map(Sequence::get), stored)
         };
         assert_eq!(send(40).0, None, "the partition may have forgotten the producer");
@@ -92,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_batch_must_follow_one_that_was_refused() {
-        let (mut sequences, place) = (Sequences::default(), Place { topic: "orders", partition: 0 });
+        let (mut sequences, place) = (Sequences::default(), Place::default());
         let first = Stamp::new(Default::default(), Default::default(), Sequence::ZERO);
         sequences.refused(place, first, 2);
         assert_eq!(sequences.stamp(place, first.plus(2), 1).0.after.map(Sequence::get), Some(1));

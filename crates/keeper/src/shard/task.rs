@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::{Record, kafka_offset};
 use liftbridge_partition::{
-    GoOn, PublishError, RunState, StartPosition, StopPosition, SubscribeError, SubscriptionEnd,
+    GoOn, Isolation, PublishError, RunState, StartPosition, StopPosition, SubscribeError, SubscriptionEnd,
 };
 use liftbridge_types::{Message, Offset};
 use tokio::sync::watch;
@@ -71,7 +71,7 @@ impl<M: Machine> Shard<M> {
                 _ if !self.log.is_led() => return Err(KeeperError::NotLeader),
                 RunState::Offline { reason } => return Err(KeeperError::Unreadable(reason)),
                 RunState::Open if seen.leads && seen.high_watermark >= *inherited_end.get_or_insert(seen.log_end) => {
-                    return Ok(replica.readable_end());
+                    return Ok(replica.readable_end(Isolation::ReadCommitted));
                 }
                 _ => self.until_news(changed, None).await,
             }
@@ -187,7 +187,9 @@ impl<M: Machine> Shard<M> {
                 match subscription.next().await {
                     Ok(records) => take(Found::Records(&records)),
                     Err(SubscriptionEnd::StopReached | SubscriptionEnd::ReadonlyEnd) => break end,
-                    Err(lost @ SubscriptionEnd::DataLoss { go_on: GoOn::Upward(next), .. }) => {
+                    Err(lost @ SubscriptionEnd::DataLoss { go_on: GoOn::Upward(next), .. })
+                        if !(M::NEEDS_ALL_RECORDS && replica.is_replicated()) =>
+                    {
                         error!(%lost, "a table goes on without these records: their keys may return to earlier values");
                         // Without another replica they are lost for good, and requests for their keys have to go on.
                         if replica.is_replicated() {

@@ -42,7 +42,7 @@ impl Machine for Counter {
         true
     }
 
-    fn table_use(&self) -> TableUse {
+    fn table_use(&self) -> crate::TableUse {
         crate::Holdings::default().table_use(1)
     }
 }

@@ -67,7 +67,7 @@ fn a_time_means_what_it_does_to_a_subscription_after_a_clock_was_wrong() {
     log.sync().unwrap();
     let ago = |minutes| Some(Point::Time(now.minus(Duration::from_mins(minutes))));
     let exported = |from, to| {
-        let mut messages = messages(directory.path(), Selection { from, to, has_remains: false });
+        let mut messages = messages(directory.path(), Selection { from, to, ..Selection::default() });
         Vec::from_iter(std::iter::from_fn(|| next_offset(&mut messages)))
     };
     assert_eq!(exported(ago(90), None), [3]);

@@ -10,7 +10,7 @@ fn files_that_are_replaced_under_a_walk_are_not_damaged() {
         let mut busy = Busy::new();
         let path = busy.path().to_owned();
         let (mut batches, mut seen) = (0, Vec::new());
-        let damaged = Walk::new(&path, &KeySources::default(), Offset::ZERO).run::<ToolError>(|_, item| {
+        let damaged = Walk::new(&path, &KeySources::default(), Offset::ZERO).run::<ToolError>(|_, item, _| {
             if batches == compacted_after {
                 busy.compact();
             }
@@ -33,7 +33,7 @@ fn damage_is_met_once_and_counted() {
     bytes[50] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let mut stretches = Vec::new();
-    let damaged = Walk::new(busy.path(), &KeySources::default(), Offset::ZERO).run::<ToolError>(|file, item| {
+    let damaged = Walk::new(busy.path(), &KeySources::default(), Offset::ZERO).run::<ToolError>(|file, item, _| {
         if let ScanItem::Damaged { first, .. } = item {
             stretches.push((file.to_owned(), *first));
         }
@@ -47,7 +47,7 @@ fn missing_files_are_counted_from_the_offset_where_the_walk_begins() {
     let busy = Busy::new();
     let files = log_files(&*storage(busy.path()).unwrap()).unwrap();
     let count = |from| {
-        Walk::new(busy.path(), &KeySources::default(), Offset::new(from)).run::<ToolError>(|_, _| Ok(())).unwrap()
+        Walk::new(busy.path(), &KeySources::default(), Offset::new(from)).run::<ToolError>(|_, _, _| Ok(())).unwrap()
     };
     for (gone, file) in [(1, &files[3]), (2, &files[0])] {
         std::fs::remove_file(busy.path().join(&file.name)).unwrap();

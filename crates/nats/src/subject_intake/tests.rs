@@ -60,6 +60,7 @@ async fn stored(broker: &Broker) -> Vec<Record> {
         resume: false,
         read_isr_replica: false,
         group: None,
+        isolation: liftbridge_broker::Isolation::default(),
     };
     let mut subscription = broker.reading().subscribe(Authorized::internal(request)).await.unwrap();
     let mut records = Vec::new();

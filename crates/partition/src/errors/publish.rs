@@ -120,6 +120,9 @@ pub enum PublishError {
     /// Messages that are stored together or not at all are neither all new nor the repetition of a stored batch.
     #[error("nothing was stored now: some messages of the batch are duplicates, and the others are new or have no id")]
     PartlyStored,
+    /// The message does not fit the transaction of its producer.
+    #[error(transparent)]
+    Transaction(#[from] super::TransactionError),
     /// The message repeats one that cannot be committed now.
     #[error("too few replicas are in sync to commit the first copy of this message: it may have been stored")]
     NotCommitted,
@@ -224,6 +227,7 @@ classes!(PublishError {
     Self::TooManyProducers => Busy.because("too-many-producers"),
     Self::StampsLost => Busy.because("stamps-lost"),
     Self::PartlyStored => Exists.because("partly-stored"),
+    Self::Transaction(refusal) => refusal.class(),
     Self::NotCommitted => Busy.in_doubt("not-committed"),
     Self::DiskFull => Storage.because("disk-full"),
     Self::FilesExhausted => Storage.because("too-many-files"),

@@ -1,12 +1,12 @@
 //! Reads from a batch what it adds to the producers and message ids of its partition.
 
-use liftbridge_commitlog::{BatchHeader, OpenBatch, ProducerStamp};
+use liftbridge_commitlog::{BatchHeader, BatchRole, OpenBatch, ProducerStamp};
 use liftbridge_replication::{IdHash, StoredBatch};
 use liftbridge_types::{ProducerEpoch, ProducerId, Sequence, message_id};
 
 /// Whether the batch has a stamp or message ids.
-pub(crate) fn is_remembered(header: &BatchHeader) -> bool {
-    header.producer.is_some() || header.has_message_ids
+pub(crate) fn is_remembered(header: &BatchHeader, role: BatchRole) -> bool {
+    header.producer.is_some() && !role.is_marker() || header.has_message_ids
 }
 
 /// The ids of the records, each with the position of its record.
@@ -20,7 +20,7 @@ pub(crate) fn hashed_ids(batch: &OpenBatch) -> Vec<(u32, IdHash)> {
 }
 
 /// The facts of the batch with this header and these ids.
-pub(crate) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -> StoredBatch<'a> {
+pub(crate) fn stored_batch<'a>(header: &BatchHeader, role: BatchRole, ids: &'a [(u32, IdHash)]) -> StoredBatch<'a> {
     // No leader stores numbers outside their ranges.
     let numbers = |ProducerStamp { id, epoch, base_sequence }| {
         Some((ProducerId::new(id).ok()?, ProducerEpoch::new(epoch.into()).ok()?, Sequence::new(base_sequence).ok()?))
@@ -29,7 +29,8 @@ pub(crate) fn stored_batch<'a>(header: &BatchHeader, ids: &'a [(u32, IdHash)]) -
         offsets: header.base_offset..header.end_offset(),
         time: header.append_time,
         committed: header.high_watermark.unwrap_or_default(),
-        stamp: header.producer.and_then(numbers),
+        // A marker has no sequence.
+        stamp: header.producer.filter(|_| !role.is_marker()).and_then(numbers),
         is_kafka: header.is_kafka,
         ids,
     }

@@ -13,6 +13,7 @@ use crate::read::delivery::Form;
 use crate::read::read_budget::ReadShare;
 use crate::read::reader::{Read, ReadFailure, Reader};
 use crate::read::visibility::readable_end;
+use crate::requests::Isolation;
 use crate::state::StateSnapshot;
 
 /// How often a search by time begins anew because the border between the tiers has moved.
@@ -45,11 +46,12 @@ impl Partition {
         bytes_max: usize,
         client: ReadClient,
         owner: Option<&Owner>,
+        isolation: Isolation,
     ) -> Result<ReadBatches, ReadFailure> {
         let (seen, view) = self.readable()?;
-        let span = start..readable_end(&seen);
         let mut reader = Reader::new(Arc::clone(self), view, seen.generation, owner.cloned());
-        reader.client = Some(client);
+        (reader.client, reader.isolation) = (Some(client), isolation);
+        let span = start..readable_end(&isolation.sees(seen));
         while !span.is_empty() {
             let (batches, share) = match reader.read(span.clone(), Form::Stored { bytes_max }).await? {
                 Read::Chunk(chunk) => chunk.into_stored(reader.visibility())?,
@@ -67,18 +69,22 @@ impl Partition {
     }
 
     /// The end of what readers get now.
-    pub fn readable_end(&self) -> Offset {
-        readable_end(&self.published_state().seen())
+    pub fn readable_end(&self, isolation: Isolation) -> Offset {
+        readable_end(&isolation.sees(self.published_state().seen()))
     }
 
-    /// Batches from the local files as they are stored, with their expired records. See `ForwardReader::read`.
+    /// Batches from the local files with their expired records, and without aborted ones. See `ForwardReader::read`.
     pub async fn read_stored(
         self: &Arc<Self>,
         view: &LogView,
         offsets: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<Batch>, ReadFailure> {
-        self.look_in_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max)).await
+        let read = self.look_in_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max));
+        match Isolation::ReadCommitted.screen(view, read.await?) {
+            Err(removed) if removed.end <= view.log_start() => Ok(Vec::new()),
+            screened => screened.map_err(|offsets| self.on_undecided(offsets)),
+        }
     }
 
     /// Finds a committed record by the time that Kafka's consumers see. Cancel safe: the next lookup goes on.
@@ -109,7 +115,7 @@ impl Partition {
             return Ok(cold);
         }
         // Only another leader can replace committed records.
-        let (generation, leadership, end) = (seen.generation, seen.leadership, readable_end(seen));
+        let (generation, leadership, end) = (seen.generation, seen.leadership, seen.high_watermark);
         let notes = {
             let mut noted = self.time_notes.lock();
             noted.take_if(|notes| notes.generation != generation || notes.leadership != leadership);

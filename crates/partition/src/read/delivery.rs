@@ -270,7 +270,8 @@ impl Chunk {
                 if part.header().record_count > 0 {
                     // A batch that lost records is larger now if it was compressed.
                     bytes += part.bytes().len();
-                    delivered.push(part);
+                    // Released clients refuse the flag of a transaction.
+                    delivered.push(part.into_plain()?);
                 }
             }
             range.pass(&(offsets.start.max(self.span.start)..offsets.end.min(self.span.end)));

@@ -19,8 +19,12 @@ pub(crate) struct LogBounds {
     pub(crate) log_start: Offset,
     /// The end of the written records.
     pub(crate) log_end: Offset,
-    /// The high watermark: the end of the committed records.
+    /// The end of the committed records.
+    pub(crate) high_watermark: Offset,
+    /// The end of what the reader can get now.
     pub(crate) readable_end: Offset,
+    /// The end of the newest message. It is before the end of the log only because of transactions.
+    pub(crate) newest_end: Offset,
     /// Whether no more records are appended.
     pub(crate) readonly: bool,
 }
@@ -99,7 +103,7 @@ pub(crate) fn resolve(
     bounds: LogBounds,
     times: &impl TimeIndex,
 ) -> Result<ReadRange, SubscribeError> {
-    let is_offset = matches!(start, StartPosition::Offset(_));
+    let asked = start;
     let start = start_offset(start, reverse, bounds, times)?;
     if let StopPosition::Offset(stop) = stop
         && stop < NO_STOP
@@ -111,7 +115,12 @@ pub(crate) fn resolve(
     }
     let stop = stop_offset(stop, reverse, bounds, times)?;
     let LogBounds { log_start, log_end, readable_end, .. } = bounds;
-    let latest = if is_offset && start <= log_end { log_end } else { readable_end };
+    let latest = match asked {
+        StartPosition::Offset(_) if start <= log_end => log_end,
+        // An open transaction must not bring messages from before that time.
+        StartPosition::Timestamp(_) => bounds.high_watermark,
+        _ => readable_end,
+    };
     if let Some(stop) = stop {
         let (stop_wire, start_wire) = (to_wire(stop), to_wire(start));
         if reverse && stop > start {
@@ -144,7 +153,7 @@ fn start_offset(
         StartPosition::NewOnly => bounds.log_end,
         StartPosition::Offset(offset) => from_wire(offset).unwrap_or(Offset::ZERO),
         StartPosition::Earliest => bounds.log_start,
-        StartPosition::Latest => bounds.log_end.previous().unwrap_or(Offset::ZERO),
+        StartPosition::Latest => bounds.newest_end.previous().unwrap_or(Offset::ZERO),
         StartPosition::Timestamp(time) => match times.first_at_or_after(time, bounds.log_end) {
             Ok(Some(found)) => {
                 if reverse {
@@ -173,8 +182,8 @@ fn stop_offset(
         StopPosition::OnCancel if bounds.readonly && !bounds.is_empty() && !reverse => Ok(bounds.log_end.previous()),
         StopPosition::OnCancel => Ok(None),
         StopPosition::Offset(offset) => Ok(from_wire(offset)),
-        StopPosition::Latest if bounds.is_empty() => Err(SubscribeError::Empty),
-        StopPosition::Latest => Ok(bounds.log_end.previous()),
+        StopPosition::Latest if bounds.newest_end <= bounds.log_start => Err(SubscribeError::Empty),
+        StopPosition::Latest => Ok(bounds.newest_end.previous()),
         StopPosition::Timestamp(time) => match times.last_at_or_before(time, bounds.log_end) {
             Ok(found) => Ok(Some(if reverse { found.start } else { last_of(&found) })),
             Err(TimeLookupError::BeforeBeginning) => Err(SubscribeError::BeforeBeginning),

@@ -20,6 +20,8 @@ use crate::partition::Partition;
 use crate::read::delivery::{Chunk, Form};
 use crate::read::read_budget::ReadShare;
 use crate::read::visibility::{Visibility, tombstones_from};
+use crate::requests::Isolation;
+use crate::state::StateSnapshot;
 use archive::ArchiveUse;
 use files::FileUse;
 
@@ -78,6 +80,7 @@ pub(super) struct Reader {
     owner: Option<Owner>,
     /// Set if it lasts only for one request of this client.
     pub(super) client: Option<ReadClient>,
+    pub(super) isolation: Isolation,
     files: FileUse,
     archive: ArchiveUse,
 }
@@ -91,6 +94,7 @@ impl Reader {
             generation,
             owner,
             client: None,
+            isolation: Isolation::default(),
             files: FileUse::default(),
             archive: ArchiveUse::default(),
         }
@@ -107,6 +111,7 @@ impl Reader {
             self.archive.leave();
             if !form.is_reverse()
                 && let Some(batches) = self.view.read_tail(span.start, span.end, form.read_bytes_target())
+                && let Ok(batches) = self.isolation.screen(&self.view, batches)
             {
                 self.files.close();
                 return self.hold(span, form, batches);
@@ -119,6 +124,11 @@ impl Reader {
     pub(super) fn rest(&mut self) {
         self.files.close();
         self.archive = ArchiveUse::default();
+    }
+
+    /// The state of the partition now.
+    pub(super) fn seen(&self) -> StateSnapshot {
+        self.isolation.sees(self.partition.published_state().seen())
     }
 
     /// Which records of a chunk are delivered now.

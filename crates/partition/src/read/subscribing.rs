@@ -13,7 +13,7 @@ use crate::read::both_tiers::FoundTimes;
 use crate::read::position::{LogBounds, LogByClock, ReadRange, TimeIndex, needs_lookup, resolve};
 use crate::read::subscription::Subscription;
 use crate::read::visibility::readable_end;
-use crate::requests::{StartPosition, StopPosition};
+use crate::requests::{Isolation, StartPosition, StopPosition};
 use crate::state::{RunState, StateSnapshot};
 
 impl Partition {
@@ -25,12 +25,13 @@ impl Partition {
         start: StartPosition,
         stop: StopPosition,
         reverse: bool,
+        isolation: Isolation,
     ) -> Result<Subscription, SubscribeError> {
         self.readable()?;
         let limit = self.context.server.limits.subscriptions_max;
         let permit =
             self.context.server.admit_subscription(owner).ok_or(SubscribeError::TooManySubscriptions { limit })?;
-        self.begin_subscription(start, stop, reverse, Some(permit)).await
+        self.begin_subscription(start, stop, reverse, isolation, Some(permit)).await
     }
 
     /// A subscription without an owner.
@@ -41,13 +42,13 @@ impl Partition {
         stop: StopPosition,
         reverse: bool,
     ) -> Result<Subscription, SubscribeError> {
-        self.subscribe_for(None, start, stop, reverse).await
+        self.subscribe_for(None, start, stop, reverse, Isolation::default()).await
     }
 
     /// The first committed offset at or after `start`, or the high watermark if there is none.
     pub async fn find(self: &Arc<Self>, start: StartPosition) -> Result<Offset, SubscribeError> {
         let (seen, view) = self.readable()?;
-        let start = self.with_newest(start, &seen, &view).await;
+        let start = self.with_newest(start, &seen, &view, Isolation::default()).await;
         match self.lookup(start, StopPosition::OnCancel, false, self.bounds(&seen, &view), view).await? {
             ReadRange::Forward { next, .. } => Ok(next),
             ReadRange::Reverse { lowest, .. } => Ok(lowest),
@@ -60,7 +61,7 @@ impl Partition {
         start: StartPosition,
         stop: StopPosition,
     ) -> Result<Subscription, SubscribeError> {
-        self.begin_subscription(start, stop, false, None).await
+        self.begin_subscription(start, stop, false, Isolation::default(), None).await
     }
 
     async fn begin_subscription(
@@ -68,14 +69,16 @@ impl Partition {
         start: StartPosition,
         stop: StopPosition,
         reverse: bool,
+        isolation: Isolation,
         permit: Option<Claim>,
     ) -> Result<Subscription, SubscribeError> {
         let (seen, view) = self.readable()?;
+        let seen = isolation.sees(seen);
         let bounds = self.bounds(&seen, &view);
         if !reverse && start.is_beyond(seen.log_end) && !self.knows_log_end(&seen) {
             return Err(SubscribeError::NotLeader);
         }
-        let start = if reverse { start } else { self.with_newest(start, &seen, &view).await };
+        let start = if reverse { start } else { self.with_newest(start, &seen, &view, isolation).await };
         let range = if needs_lookup(start, stop) {
             let found = self.lookup(start, stop, reverse, bounds, view.clone()).await;
             // The log may have been closed meanwhile, and another one opened. Then the offsets found are of no use.
@@ -87,7 +90,7 @@ impl Partition {
         } else {
             resolve(start, stop, reverse, bounds, &LogByClock { view: &view, now: self.context.server.now() })?
         };
-        Ok(Subscription::new(Arc::clone(self), view, seen.generation, range, permit))
+        Ok(Subscription::new(Arc::clone(self), view, seen.generation, range, permit).with_isolation(isolation))
     }
 
     /// Turns `Latest` into the offset of the newest message. While the last records are not committed, a reader begins
@@ -97,13 +100,17 @@ impl Partition {
         start: StartPosition,
         seen: &StateSnapshot,
         view: &LogView,
+        isolation: Isolation,
     ) -> StartPosition {
-        if !matches!(start, StartPosition::Latest) || readable_end(seen) < seen.log_end {
+        let end = seen.newest_end();
+        if !matches!(start, StartPosition::Latest) || readable_end(seen) < end {
             return start;
         }
-        let all = ReadRange::Reverse { end: seen.log_end, lowest: self.log_start(view) };
-        let newest =
-            Subscription::new(Arc::clone(self), view.clone(), seen.generation, all, None).newest_offset().await;
+        let all = ReadRange::Reverse { end, lowest: self.log_start(view) };
+        let newest = Subscription::new(Arc::clone(self), view.clone(), seen.generation, all, None)
+            .with_isolation(isolation)
+            .newest_offset()
+            .await;
         newest.and_then(|offset| i64::try_from(offset.get()).ok()).map_or(start, StartPosition::Offset)
     }
 
@@ -160,6 +167,13 @@ impl Partition {
 
     fn bounds(&self, seen: &StateSnapshot, view: &LogView) -> LogBounds {
         let StateSnapshot { log_end, readonly, .. } = *seen;
-        LogBounds { log_start: self.log_start(view), log_end, readable_end: readable_end(seen), readonly }
+        LogBounds {
+            log_start: self.log_start(view),
+            log_end,
+            high_watermark: seen.high_watermark,
+            readable_end: readable_end(seen),
+            newest_end: seen.newest_end(),
+            readonly,
+        }
     }
 }

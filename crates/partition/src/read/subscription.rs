@@ -19,8 +19,8 @@ use crate::partition::Partition;
 use crate::read::delivery::{Chunk, Form, Step, record_bytes};
 use crate::read::position::ReadRange;
 use crate::read::reader::{Read, ReadFailure, Reader};
-use crate::read::visibility::Visibility;
-use crate::requests::{BatchDelivery, Delivery, PartitionRoute};
+use crate::read::visibility::{Visibility, readable_end};
+use crate::requests::{BatchDelivery, Delivery, Isolation, PartitionRoute};
 use slow_start::SlowStart;
 
 /// A running subscription. Dropping it leaves nothing behind.
@@ -68,6 +68,16 @@ impl Subscription {
             end: None,
             _place: place,
         }
+    }
+
+    pub(super) fn with_isolation(mut self, isolation: Isolation) -> Self {
+        self.reader.isolation = isolation;
+        self
+    }
+
+    /// The end of what it can get now.
+    pub fn readable_end(&self) -> Offset {
+        readable_end(&self.reader.seen())
     }
 
     /// Makes it one request of a client that comes back. [`Self::next_committed`] then does not wait for the archive,
@@ -126,7 +136,7 @@ impl Subscription {
         loop {
             let mut changed = pin!(self.reader.partition.published_state().changed());
             changed.as_mut().enable();
-            match self.range.step(&self.reader.partition.published_state().seen()) {
+            match self.range.step(&self.reader.seen()) {
                 Step::Read(span) => {
                     if let Some((offset, client)) =
                         self.reader.next_in_archive(&span, self.form).zip(self.reader.client)
@@ -165,7 +175,7 @@ impl Subscription {
         let messages = batches.iter().map(|batch| u64::from(batch.header().record_count)).sum();
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         self.reader.partition.traffic().went_out(messages, bytes);
-        Ok(BatchDelivery { batches, high_watermark: self.reader.partition.readable_end() })
+        Ok(BatchDelivery { batches, high_watermark: self.readable_end() })
     }
 
     /// What `deliver` takes from the chunk next. Reads or waits until there is something.
@@ -197,8 +207,7 @@ impl Subscription {
             self.reader.block_end().is_some_and(|end| self.next_offset().is_some_and(|next| next >= end));
         self.is_on_its_way
             || self.reader.client.is_some() && is_block_read
-            || self.reader.unfinished().is_none()
-                && self.range.step(&self.reader.partition.published_state().seen()) == Step::Wait
+            || self.reader.unfinished().is_none() && self.range.step(&self.reader.seen()) == Step::Wait
     }
 
     /// Takes one step when the chunk is used up: reads the next one, or waits for records. Cancel safe.
@@ -206,7 +215,7 @@ impl Subscription {
         let partition = Arc::clone(&self.reader.partition);
         let mut changed = pin!(partition.published_state().changed());
         changed.as_mut().enable();
-        let seen = partition.published_state().seen();
+        let seen = self.reader.seen();
         let span = match self.range.step(&seen) {
             _ if let Some(span) = self.reader.unfinished() => span,
             Step::End(end) => return Err(end),

@@ -1,15 +1,53 @@
 //! The one rule of what readers see, at every door and from every tier: how far they may read, and which of the
 //! records up to there are hidden.
 
-use liftbridge_commitlog::{Batch, BatchError, BatchHeader, LogView, Record};
+use std::ops::Range;
+
+use liftbridge_commitlog::{Batch, BatchError, BatchHeader, BatchOutcome, DecidedEnds, LogView, Record};
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::context::PartitionContext;
+use crate::requests::Isolation;
 use crate::state::{PublishedState, StateSnapshot};
 
-/// The end of what readers get. Later records may still be replaced by another leader.
+/// The end of what readers get. Later records may still be aborted, or replaced by another leader.
 pub(super) fn readable_end(seen: &StateSnapshot) -> Offset {
-    seen.high_watermark
+    seen.decided.decided_end
+}
+
+impl Isolation {
+    /// The state for a reader of this kind.
+    pub(super) fn sees(self, seen: StateSnapshot) -> StateSnapshot {
+        match self {
+            Self::ReadCommitted => seen,
+            Self::ReadUncommitted => {
+                StateSnapshot { decided: DecidedEnds::at(seen.high_watermark), transactional_end: Offset::ZERO, ..seen }
+            }
+        }
+    }
+
+    /// Empties the aborted ones of these batches. This cannot wait for their delivery, because the log forgets the
+    /// transactions of the files that it removes. The result ends before a batch whose outcome is not known.
+    ///
+    /// # Errors
+    /// The offsets of the first batch, if it is such a one.
+    pub(super) fn screen(self, view: &LogView, mut batches: Vec<Batch>) -> Result<Vec<Batch>, Range<Offset>> {
+        if self == Self::ReadUncommitted {
+            return Ok(batches);
+        }
+        let mut decided_count = 0;
+        for batch in &mut batches {
+            match view.outcome_of(batch) {
+                BatchOutcome::Committed => {}
+                BatchOutcome::Aborted => *batch = batch.emptied(),
+                _ if decided_count > 0 => break,
+                _ => return Err(batch.header().base_offset..batch.header().end_offset()),
+            }
+            decided_count += 1;
+        }
+        batches.truncate(decided_count);
+        Ok(batches)
+    }
 }
 
 /// What the rule needs to know of the batch that a record is in. A reader may keep records longer than their batch.

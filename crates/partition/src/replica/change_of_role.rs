@@ -101,9 +101,10 @@ impl Turn<'_> {
         self.begin_idling();
         let State::Open(replica) = &mut self.core.state else { return };
         let leads = replica.role.leads();
-        self.context.published_state.show_committed(replica.role.high_watermark());
+        self.context.published_state.show_committed(&mut replica.open.log, replica.role.high_watermark());
         let assignment = &self.core.metadata.assignment;
         self.context.published_state.show_leading(replica.leading_from(assignment.leader_epoch, self.core.found_end));
+        self.context.joins.lock().clear();
         if assignment.replicas.len() == 1 {
             return;
         }

@@ -23,7 +23,7 @@
 //! claims are not true here, until they are again.
 
 use bytes::Bytes;
-use liftbridge_commitlog::{AppendError, BatchHeader, Damage, Repair, SyncPolicy};
+use liftbridge_commitlog::{AppendError, BatchHeader, BatchRole, Damage, Repair, SyncPolicy};
 use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, FollowerFault, Message};
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, TraceContext};
 
@@ -152,7 +152,9 @@ impl Following<'_> {
                         self.repair(*start, batches)?;
                     }
                 }
-                FollowerEffect::AdvanceHighWatermark { end } => self.open.context.published_state.show_committed(end),
+                FollowerEffect::AdvanceHighWatermark { end } => {
+                    self.open.context.published_state.show_committed(&mut self.open.log, end)
+                }
                 FollowerEffect::Send { to, message } => self.open.context.send(&to, message),
                 FollowerEffect::Fail(fault) => return Err(self.dispute(self.follower.leader(), &fault)),
             }
@@ -236,7 +238,8 @@ impl Following<'_> {
             return Err(refuse(&self.open.context.route, &reason));
         }
         self.settle_claim(&header).map_err(NotAppended::Failed)?;
-        let prepared = if is_remembered(&header) { self.open.prepare_remembered() } else { Ok(()) };
+        let prepared =
+            if is_remembered(&header, BatchRole::of(batch)) { self.open.prepare_remembered() } else { Ok(()) };
         match prepared.and_then(|()| self.open.log.append_batches(batch)) {
             Ok(_) => {
                 self.open.producers.on_copied(&header, batch);
@@ -318,6 +321,8 @@ impl Following<'_> {
                 tracing::info!(stream = %route.stream, partition = %route.partition, %start, %end,
                     "damaged messages were fetched from the leader and can be read again");
                 self.open.damaged.remove(&whole);
+                // The records may be those of an open transaction.
+                self.open.context.published_state.show_committed(&mut self.open.log, self.follower.high_watermark());
                 is_more_whole = !whole.is_empty();
                 self.open.context.server.metrics.repaired.increment(u64::from(is_more_whole));
             }

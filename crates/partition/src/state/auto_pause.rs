@@ -42,7 +42,7 @@ impl Turn<'_> {
         let is_read =
             published_state.has_group_readers() || keeps_for_subscribers && published_state.subscription_count() > 0;
         let left = time.saturating_sub(idle);
-        if left.is_zero() && !is_read {
+        if left.is_zero() && !is_read && !published_state.status().is_held_back() {
             self.context.request(MetadataChange::Pause { at: self.context.server.clock.now() });
         }
         self.plan_pause_check(if left.is_zero() { time } else { left });

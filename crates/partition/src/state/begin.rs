@@ -29,6 +29,7 @@ impl PartitionHost {
             stream_id: spec.stream_id,
             broker_id: spec.broker_id,
             published_state: PublishedState::new(RunState::Paused, spec.readonly),
+            joins: Mutex::default(),
             traffic: PartitionTraffic::new(&self.server.metrics.traffic),
             commit_lag: OnceLock::new(),
         });
@@ -70,9 +71,9 @@ fn show_paused(context: &Arc<PartitionContext>, metadata: &PartitionMetadata) {
         return;
     }
     match (LogOpening { context, metadata }).ends() {
-        Ok(ends) => {
+        Ok((ends, decided)) => {
             context.published_state.show_damage(&ends.damaged);
-            context.published_state.show_ends(&ends);
+            context.published_state.show_ends(&ends, decided);
             context.published_state.show_trimmed(metadata.assignment.trimmed_to);
         }
         Err(NotOpened::Passing(reason) | NotOpened::Locked(reason) | NotOpened::Failed(reason)) => {

@@ -41,10 +41,10 @@ impl Turn<'_> {
     pub(crate) fn end_pause(&mut self) {
         if self.core.metadata.is_paused
             && is_owing(&self.core.state)
-            && let State::Open(replica) = &self.core.state
+            && let State::Open(replica) = &mut self.core.state
         {
             // Publishers have waited since before the pause, and go on waiting.
-            self.context.published_state.show_open(replica.open.log.view(), replica.role.high_watermark());
+            self.context.published_state.show_open(&mut replica.open.log, replica.role.high_watermark());
             self.core.metadata.is_paused = false;
             return self.begin_idling();
         }
@@ -76,7 +76,7 @@ impl Turn<'_> {
                 if self.core.metadata.is_paused {
                     self.context.published_state.show_touched();
                 } else {
-                    self.context.published_state.show_open(replica.open.log.view(), replica.role.high_watermark());
+                    self.context.published_state.show_open(&mut replica.open.log, replica.role.high_watermark());
                 }
                 replica.open.show_damage();
                 self.core.found_end.get_or_insert_with(|| replica.open.log.log_end());

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{AppendError, Batch, BatchHeader, CommitLog, Damage, LogError, OpenBatch, ReadError};
+use liftbridge_commitlog::{
+    AppendError, Batch, BatchHeader, BatchRole, CommitLog, Damage, LogError, OpenBatch, ReadError,
+};
 use liftbridge_replication::{Lack, Lifetimes, Producers, StoredBatch};
 use liftbridge_types::{Offset, ProducerId, Timestamp};
 
@@ -129,7 +131,7 @@ impl LogProducers {
             match reader.read(log.log_end(), READ_BYTES) {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => {
-                    let time = batches.first().map(|batch| stored_batch(batch.header(), &[]).time);
+                    let time = batches.first().map(|batch| batch.header().append_time);
                     (first_time, self.after_unread) = (first_time.or(time), self.after_unread.or(time));
                     batches.iter().for_each(|batch| self.replay(&held, batch, start));
                 }
@@ -179,7 +181,7 @@ impl LogProducers {
         let Ok(Some(batch)) = batch.part(&(start..Offset::MAX)) else { return };
         let opened = batch.header().has_message_ids.then(|| batch.open().ok()).flatten();
         let ids = opened.as_ref().map(hashed_ids).unwrap_or_default();
-        held.with(|state| state.apply(&stored_batch(batch.header(), &ids), self.lifetimes));
+        held.with(|state| state.apply(&stored_batch(batch.header(), batch.role(), &ids), self.lifetimes));
         self.unsaved_bytes += batch.bytes().len() as u64;
     }
 
@@ -223,7 +225,7 @@ impl LogProducers {
     pub(crate) fn on_copied(&mut self, header: &BatchHeader, batch: &Bytes) {
         let opened = header.has_message_ids.then(|| OpenBatch::parse(batch).ok()).flatten();
         let ids = opened.as_ref().map(hashed_ids).unwrap_or_default();
-        self.on_appended(&stored_batch(header, &ids), batch.len());
+        self.on_appended(&stored_batch(header, BatchRole::of(batch), &ids), batch.len());
     }
 
     /// Forgets what the log does not have any more, after it was cut or has lost its end.

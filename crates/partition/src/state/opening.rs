@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use liftbridge_commitlog::{AppendError, CommitLog, Damage, LogEnds, OpenError, RecoveryReport, SyncPolicy};
+use liftbridge_commitlog::{
+    AppendError, CommitLog, Damage, DecidedEnds, LogEnds, OpenError, RecoveryReport, SyncPolicy,
+};
 use liftbridge_replication::Role;
 
 use crate::context::PartitionContext;
@@ -54,9 +56,12 @@ impl LogOpening<'_> {
 
     /// Finds out how far the log goes. One start may have thousands of paused partitions, so a log is only opened
     /// if its files do not tell, or if records before the committed start have to be removed.
-    pub(crate) fn ends(&self) -> Result<LogEnds, NotOpened> {
+    pub(crate) fn ends(&self) -> Result<(LogEnds, DecidedEnds), NotOpened> {
         match LogEnds::of_parked(&*self.context.storage()) {
-            Ok(Some(ends)) if ends.log_start >= self.metadata.assignment.trimmed_to => return Ok(ends),
+            Ok(Some(ends)) if ends.log_start >= self.metadata.assignment.trimmed_to => {
+                let decided = DecidedEnds::at(ends.high_watermark);
+                return Ok((ends, decided));
+            }
             Ok(_) => {}
             Err(error) => return Err(NotOpened::Failed(self.context.in_place(&error))),
         }
@@ -69,7 +74,8 @@ impl LogOpening<'_> {
             Role::Follower { .. } | Role::Waiting => found,
         };
         self.tolerate_shortage(log.park(high_watermark))?;
-        Ok(LogEnds { log_start: log.log_start(), log_end: log.log_end(), high_watermark, damaged })
+        let ends = LogEnds { log_start: log.log_start(), log_end: log.log_end(), high_watermark, damaged };
+        Ok((ends, log.decided_ends(high_watermark)))
     }
 
     /// Opens the log and brings everything in it to the medium.

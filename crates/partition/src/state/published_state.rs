@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use liftbridge_commitlog::{Damage, LogEnds, LogView};
+use liftbridge_commitlog::{CommitLog, Damage, DecidedEnds, LogEnds, LogView};
 use liftbridge_types::{ArchivePointer, Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -31,9 +31,21 @@ pub struct StateSnapshot {
     pub log_end: Offset,
     /// The high watermark: the end of the committed records.
     pub high_watermark: Offset,
+    /// How far transactions let readers get.
+    pub decided: DecidedEnds,
+    /// The end of the last marker or transactional batch that this broker has appended as the leader.
+    pub(crate) transactional_end: Offset,
     /// The number of the log that this describes. A pause ends one log, and a resume begins the next. A view of one
     /// log shows nothing of the next.
     pub(crate) generation: u64,
+}
+
+impl StateSnapshot {
+    /// The end of the newest message. It counts while it only waits for its replicas, and for no transaction.
+    pub(crate) fn newest_end(&self) -> Offset {
+        let is_plain = self.decided.decided_end == self.high_watermark && self.transactional_end <= self.high_watermark;
+        if is_plain && self.high_watermark < self.log_end { self.log_end } else { self.decided.visible_end }
+    }
 }
 
 /// The state of a partition, for all code outside its worker. The lock is held to copy the state, never during I/O.
@@ -84,6 +96,8 @@ impl PublishedState {
             led_from: Offset::ZERO,
             log_end: Offset::ZERO,
             high_watermark: Offset::ZERO,
+            decided: DecidedEnds::default(),
+            transactional_end: Offset::ZERO,
             generation: 0,
         };
         let messages_received = EventTimes::default();
@@ -125,12 +139,14 @@ impl PublishedState {
         let shown = self.shown.lock();
         let (seen, local_start) = (shown.seen.clone(), shown.view.as_ref().map_or(shown.log_start, LogView::log_start));
         PartitionStatus {
+            newest_end: seen.newest_end(),
             state: seen.state,
             readonly: seen.readonly,
             leads: seen.leads,
             log_start: shown.archived.as_ref().map_or(local_start, |pointer| pointer.log_start(local_start)),
             log_end: seen.log_end,
             high_watermark: seen.high_watermark,
+            decided: seen.decided,
             messages_received: shown.messages_received,
             subscription_count: self.subscription_count(),
         }
@@ -272,11 +288,12 @@ impl PublishedState {
     }
 
     /// Shows a log that was just opened.
-    pub(crate) fn show_open(&self, view: LogView, high_watermark: Offset) {
+    pub(crate) fn show_open(&self, log: &mut CommitLog, high_watermark: Offset) {
+        let (view, decided) = (log.view(), log.decided_ends(high_watermark));
         self.change(|shown| {
             shown.seen.state = RunState::Open;
             shown.seen.log_end = view.log_end();
-            shown.seen.high_watermark = high_watermark;
+            (shown.seen.high_watermark, shown.seen.decided) = (high_watermark, decided);
             shown.seen.generation += 1;
             shown.log_start = view.log_start();
             shown.view = Some(view);
@@ -307,11 +324,11 @@ impl PublishedState {
     }
 
     /// Shows how far a closed log goes.
-    pub(crate) fn show_ends(&self, ends: &LogEnds) {
+    pub(crate) fn show_ends(&self, ends: &LogEnds, decided: DecidedEnds) {
         self.change(|shown| {
             shown.log_start = ends.log_start;
             shown.seen.log_end = ends.log_end;
-            shown.seen.high_watermark = ends.high_watermark;
+            (shown.seen.high_watermark, shown.seen.decided) = (ends.high_watermark, decided);
         });
     }
 
@@ -328,6 +345,11 @@ impl PublishedState {
         shown.seen.log_end = log_end;
         shown.messages_received.first.get_or_insert(first);
         shown.messages_received.latest = Some(last);
+    }
+
+    /// Call this before a marker or a transactional batch is shown as appended.
+    pub(crate) fn show_transactional(&self, end: Offset) {
+        self.shown.lock().seen.transactional_end = end;
     }
 
     /// Shows a log end that no publish to this broker caused. Wakes no readers.
@@ -351,8 +373,10 @@ impl PublishedState {
     }
 
     /// Shows that records were committed. Readers that wait for them are not woken before [`PublishedState::wake`].
-    pub(crate) fn show_committed(&self, high_watermark: Offset) {
-        self.shown.lock().seen.high_watermark = high_watermark;
+    pub(crate) fn show_committed(&self, log: &mut CommitLog, high_watermark: Offset) {
+        let decided = log.decided_ends(high_watermark);
+        let seen = &mut self.shown.lock().seen;
+        (seen.high_watermark, seen.decided) = (high_watermark, decided);
     }
 
     /// Wakes all readers that wait for a change.

@@ -157,7 +157,11 @@ async fn a_tombstone_is_shown_while_the_archive_stands_in_for_damaged_files() {
     node.advance(Duration::from_secs(600));
     settle_to_seen(&partition, &[2], 1).await;
     partition.published_state().add_damage(Offset::ZERO..Offset::new(1));
-    let batches = partition.read_batches(Offset::new(1), 1, crate::ReadClient::Unnamed, None).await.unwrap().batches;
+    let batches = partition
+        .read_batches(Offset::new(1), 1, crate::ReadClient::Unnamed, None, Default::default())
+        .await
+        .unwrap()
+        .batches;
     assert_eq!(batches[0].header().record_count, 1);
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Claims {
     pub(crate) is_atomic: bool,
     /// Whether the messages are a batch from a producer of Kafka.
     pub(crate) is_kafka: bool,
+    /// Whether they are part of a transaction. Then ids do not count: an aborted one would block its repetition.
+    pub(crate) is_transactional: bool,
 }
 
 impl Claims {
@@ -70,7 +72,9 @@ impl BatchClaims {
     /// Whether a proposal can join the `count` messages of the batch. If it has one of their ids, it can only be judged
     /// when they are in the log.
     pub(crate) fn takes(&self, count: u32, next: &Claims) -> bool {
-        self.claims.is_continued_by(count, next.stamp) && !next.ids.iter().any(|(_, id)| self.known_ids.contains(id))
+        self.claims.is_continued_by(count, next.stamp)
+            && self.claims.is_transactional == next.is_transactional
+            && !next.ids.iter().any(|(_, id)| self.known_ids.contains(id))
     }
 
     /// Adds a proposal behind `count` messages.
@@ -78,6 +82,7 @@ impl BatchClaims {
         if count == 0 {
             self.claims.stamp = next.stamp;
             self.claims.is_kafka = next.is_kafka;
+            self.claims.is_transactional = next.is_transactional;
         }
         self.claims.ids.extend(next.ids.iter().map(|(position, id)| (count + position, *id)));
         self.known_ids.extend(next.ids.iter().map(|(_, id)| *id));

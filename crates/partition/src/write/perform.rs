@@ -18,6 +18,7 @@
 //! off. After a crash behind step 4 the batch is still here, whether or not its publishers got an answer.
 
 mod judging;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -108,6 +109,9 @@ impl<'a> Cycle<'a> {
     /// Adds the messages to the batch under construction, or refuses them. If they do not fit, appends the batch
     /// first.
     pub(crate) fn propose(&mut self, mut proposal: Proposal) {
+        if let Records::Marker(marker) = proposal.records {
+            return self.propose_marker(&marker, proposal);
+        }
         if let Err(refusal) =
             self.policy.admits_writer(proposal.records.writer(), self.replica.open.context.route.partition)
         {
@@ -115,7 +119,7 @@ impl<'a> Cycle<'a> {
         }
         let order = proposal.records.order().cloned();
         proposal.records = self.as_stored(proposal.records);
-        if self.replica.open.producers.window().is_zero() {
+        if self.replica.open.producers.window().is_zero() || proposal.claims.is_transactional {
             proposal.claims.ids.clear();
         }
         if !self.takes(&proposal) {
@@ -126,6 +130,9 @@ impl<'a> Cycle<'a> {
             return proposal.reply.answer(Err(PublishError::AfterRefused));
         }
         if let Some(refusal) = self.refusal_after_failure() {
+            return proposal.reply.answer(Err(refusal));
+        }
+        if let Err(refusal) = self.check_transaction(&proposal.claims) {
             return proposal.reply.answer(Err(refusal));
         }
         let new = if proposal.claims.are_any() { self.unless_judged(proposal) } else { Some(proposal) };
@@ -146,7 +153,8 @@ impl<'a> Cycle<'a> {
         let pending = PendingReply { reply, expected_offset, duplicate: None, _permit: permit };
         let id = self.replica.open.pending.insert(pending);
         let expected_offset = if self.policy.expects_offsets() { expected(expected_offset) } else { None };
-        let proposal = LeaderProposal { id, message_count: records.count(), ack_policy, expected_offset };
+        let is_marker = matches!(records, Records::Marker(_));
+        let proposal = LeaderProposal { id, message_count: records.count(), ack_policy, expected_offset, is_marker };
         self.replica.leader.step(self.began_at, Event::Proposed(proposal), &mut self.buffers.effects);
         let let_in = self.buffers.effects.contains(&Effect::AddToBatch { id });
         self.carry_out();
@@ -167,6 +175,7 @@ impl<'a> Cycle<'a> {
                     let message_count = batch.record_count();
                     self.append_with(message_count, |log, _, epoch, now| log.append_encoded(batch, epoch, now));
                 }
+                Records::Marker(marker) => self.append_marker(marker),
             }
         }
     }
@@ -220,6 +229,7 @@ impl<'a> Cycle<'a> {
         let Buffers { builder, claims: BatchClaims { claims, .. }, .. } = &mut *self.buffers;
         if !builder.is_empty() {
             builder.stamp_with(claims.stamp.map(Into::into));
+            builder.set_transactional(claims.is_transactional);
             if !claims.ids.is_empty() {
                 builder.announce_message_ids();
             }
@@ -262,6 +272,9 @@ impl<'a> Cycle<'a> {
                 let metrics = &context.server.metrics;
                 metrics.append_batch_messages.record(f64::from(message_count));
                 let last = record_time(appended.time, appended.offsets.end.since(appended.offsets.start) - 1);
+                if claims.is_transactional {
+                    context.published_state.show_transactional(appended.offsets.end);
+                }
                 context.published_state.show_appended(appended.offsets.end, appended.time, last);
                 let event = Event::Appended { offsets: appended.offsets, time: appended.time };
                 leader.step(now, event, &mut self.buffers.effects);
@@ -336,7 +349,7 @@ impl Leading<'_> {
                     // The cycle that holds the message does this.
                     Effect::AddToBatch { .. } => {}
                     Effect::AdvanceHighWatermark { end } => {
-                        self.open.context.published_state.show_committed(end);
+                        self.open.context.published_state.show_committed(&mut self.open.log, end);
                         self.open.measure_commit(end);
                     }
                     Effect::Acknowledge { id, offset, received_at, acknowledged_at } => {

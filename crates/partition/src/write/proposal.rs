@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_commitlog::{BatchBuilder, RECORD_HEADERS_MAX};
+use liftbridge_commitlog::{BatchBuilder, BatchRole, RECORD_HEADERS_MAX};
 use liftbridge_types::{
     AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, TraceContext,
     refuses_duplicate,
@@ -12,6 +12,7 @@ use liftbridge_types::{
 
 use crate::producers::hashed_ids;
 use crate::requests::Publish;
+use crate::transactions::Marker;
 use crate::write::admission::AdmissionPermit;
 use crate::write::claims::Claims;
 use crate::write::policy::{StreamPolicy, check_stamp};
@@ -121,11 +122,11 @@ impl Terms<'_> {
         // The leader sets this flag, if it compares the ids.
         batch.announce_message_ids(false);
         let ids = if self.compares_ids && batch.has_message_ids() { hashed_ids(&batch.open()) } else { Vec::new() };
-        let is_kafka = batch.is_verbatim();
+        let (is_kafka, is_transactional) = (batch.is_verbatim(), batch.role() == BatchRole::Transactional);
         Some(Proposal {
             payload_bytes: batch.payload_bytes(),
             records: Records::Encoded(checked, order),
-            claims: Claims { stamp, owner, ids, refuses_duplicate: false, is_atomic: true, is_kafka },
+            claims: Claims { stamp, owner, ids, refuses_duplicate: false, is_atomic: true, is_kafka, is_transactional },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
             reply,
@@ -142,6 +143,7 @@ impl Terms<'_> {
             && request.rest.is_none()
             && before.claims.is_continued_by(count, request.stamp)
             && before.claims.refuses_duplicate == refuses_duplicate(request.message.header_pairs())
+            && before.claims.is_transactional == request.is_transactional
             && before.ack_policy == request.ack_policy
             && before.records.compression() == request.compression
             && (count as usize) < self.batch_messages_max
@@ -169,12 +171,27 @@ impl From<GatheredProposal> for Proposal {
 }
 
 impl Proposal {
+    /// A marker needs no admission: the messages that fill the server may wait for it.
+    pub(crate) fn of_marker(marker: Marker, reply: PublishReply, handed_over: Duration) -> Self {
+        Self {
+            records: Records::Marker(marker),
+            claims: Claims { is_transactional: true, ..Claims::default() },
+            payload_bytes: 0,
+            ack_policy: AckPolicy::All,
+            expected_offset: -1,
+            reply,
+            permit: AdmissionPermit::none(),
+            origin: Origin { handed_over, traces: Vec::new() },
+        }
+    }
+
     /// A proposal for each of its messages. Only for messages that were published one by one.
     pub(crate) fn split(self) -> Vec<Self> {
         let Self { records, claims, ack_policy, expected_offset, reply, permit, mut origin, .. } = self;
         let builder = match records {
             Records::Gathered(builder) => builder,
             Records::Encoded(batch, _) => batch.encoded.into_builder(),
+            Records::Marker(_) => BatchBuilder::new(),
         };
         let count = builder.record_count();
         let single = |(((records, payload_bytes), claims), reply)| {
@@ -199,6 +216,7 @@ impl GatheredProposal {
                 owner: first.owner.clone(),
                 refuses_duplicate,
                 is_atomic: first.rest.is_some(),
+                is_transactional: first.is_transactional,
                 ..Claims::default()
             },
             payload_bytes: 0,

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::BatchBuilder;
+use liftbridge_commitlog::{BatchBuilder, HEADER_BYTES};
 use liftbridge_types::{AckPolicy, Stamp};
 
+use crate::transactions::Marker;
 use crate::write::policy::{CheckedBatch, Writer};
 use crate::write::publish_reply::{PublishOutcome, PublishReply};
 
@@ -58,6 +59,8 @@ pub(crate) enum Records {
     Gathered(BatchBuilder),
     /// A batch of its own.
     Encoded(CheckedBatch, BatchOrder),
+    /// The end of a transaction.
+    Marker(Marker),
 }
 
 impl Records {
@@ -66,13 +69,14 @@ impl Records {
         match self {
             Self::Gathered(builder) => builder.record_count(),
             Self::Encoded(batch, _) => batch.encoded.offset_count(),
+            Self::Marker(_) => 1,
         }
     }
 
     /// Who writes them.
     pub(crate) fn writer(&self) -> Writer {
         match self {
-            Self::Gathered(_) => Writer::Client,
+            Self::Gathered(_) | Self::Marker(_) => Writer::Client,
             Self::Encoded(batch, _) => batch.writer,
         }
     }
@@ -80,7 +84,7 @@ impl Records {
     /// The order in which the log has to store them, if they are a batch of a client.
     pub(crate) fn order(&self) -> Option<&BatchOrder> {
         match self {
-            Self::Gathered(_) => None,
+            Self::Gathered(_) | Self::Marker(_) => None,
             Self::Encoded(_, order) => Some(order),
         }
     }
@@ -90,6 +94,7 @@ impl Records {
         match self {
             Self::Gathered(builder) => builder.bytes(),
             Self::Encoded(batch, _) => batch.encoded.bytes(),
+            Self::Marker(_) => HEADER_BYTES,
         }
     }
 }

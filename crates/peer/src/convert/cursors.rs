@@ -14,8 +14,8 @@ use liftbridge_proto::v1::set_cursor_answer::Answer as WireSet;
 use liftbridge_proto::{api, v1};
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset, PartitionId, StreamId};
 
-use super::Malformed;
 use super::publish::{Routes, outcome};
+use super::{Malformed, transactions};
 
 const REQUEST: Malformed = Malformed { field: "request" };
 
@@ -24,7 +24,7 @@ const ANSWER: Malformed = Malformed { field: "answer" };
 
 /// The wire form of a request to set a cursor. `known` is the id of the stream that has the name now.
 pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::ForwardedSetCursor {
-    let SetCursor { name, position, stream, reset, member, connection_id: _, owner } = set;
+    let SetCursor { name, position, stream, reset, member, connection_id: _, owner, producer } = set;
     let request = api::SetCursorRequest {
         stream: name.stream,
         partition: name.partition,
@@ -33,6 +33,11 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
         stream_id: stream.map_or(0, StreamId::get),
         reset,
         consumer: member.as_ref().map(consumer),
+        producer: producer.map(|it| api::ProducerStamp {
+            id: it.id.get(),
+            epoch: it.epoch.get().into(),
+            ..Default::default()
+        }),
     };
     let owner = owner.as_ref().map_or("", Owner::as_str).to_owned();
     v1::ForwardedSetCursor { request: Some(request), known_stream_id: known.map_or(0, StreamId::get), owner }
@@ -41,6 +46,7 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
 /// Reads a request to set a cursor.
 pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Option<StreamId>), Malformed> {
     let request = wire.request.ok_or(REQUEST)?;
+    let producer = request.producer.map(|it| v1::TransactionalProducer { id: it.id, epoch: it.epoch });
     let set = SetCursor {
         name: cursor_name(request.cursor_id, request.stream, request.partition)?,
         position: request.offset,
@@ -49,6 +55,7 @@ pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Opt
         member: group_reader(request.consumer)?,
         connection_id: None,
         owner: Owner::parse(&wire.owner),
+        producer: producer.map(Some).map(transactions::producer).transpose()?,
     };
     Ok((set, stream_id(wire.known_stream_id)))
 }
@@ -247,7 +254,8 @@ mod tests {
             let (name, connection_id, reset) = (name.clone(), None, member.is_some());
             let fetch = FetchCursor { name: name.clone(), reader: member.clone(), connection_id: None };
             let owner = reset.then(|| Owner::user("ada"));
-            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner };
+            let producer = transactions::producer(reset.then_some(v1::TransactionalProducer { id: 9, epoch: 2 })).ok();
+            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner, producer };
             let arrived = set_cursor(wire_set_cursor(set.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (set, id)));
             let arrived = fetch_cursor(wire_fetch_cursor(fetch.clone(), id)).unwrap();

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Record, StartPosition};
-use liftbridge_proto::v1;
+use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, Record, StartPosition};
 use liftbridge_proto::v1::fetch_request::{Goal, Start};
+use liftbridge_proto::{api, v1};
 use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Timestamp};
 
 use super::Malformed;
@@ -22,6 +22,10 @@ pub(crate) fn wire_fetch(fetch: &Fetch) -> v1::FetchRequest {
             StartPosition::Timestamp(time) => Some(Start::Time(time.as_nanos())),
             StartPosition::Earliest => Some(Start::Earliest(true)),
             StartPosition::Latest => Some(Start::Latest(true)),
+        },
+        isolation: match fetch.isolation {
+            Isolation::ReadCommitted => api::Isolation::ReadCommitted.into(),
+            Isolation::ReadUncommitted => api::Isolation::ReadUncommitted.into(),
         },
         goal: match fetch.goal {
             FetchGoal::Position => None,
@@ -43,6 +47,10 @@ pub(crate) fn fetch(wire: &v1::FetchRequest) -> Result<Fetch, Malformed> {
             Some(Start::Time(nanos)) => StartPosition::Timestamp(Timestamp::from_nanos(nanos)),
             Some(Start::Earliest(_)) => StartPosition::Earliest,
             Some(Start::Latest(_)) => StartPosition::Latest,
+        },
+        isolation: match wire.isolation() {
+            api::Isolation::ReadCommitted => Isolation::ReadCommitted,
+            api::Isolation::ReadUncommitted => Isolation::ReadUncommitted,
         },
         goal: match wire.goal {
             None => FetchGoal::Position,
@@ -108,7 +116,8 @@ mod tests {
         let goals = [FetchGoal::Position, FetchGoal::Records, FetchGoal::Wait(Duration::ZERO)];
         for (start, goal) in starts.into_iter().zip(goals.into_iter().cycle()) {
             let (stream, partition) = (StreamName::new("s").unwrap(), PartitionId::new(3).unwrap());
-            let sent = Fetch { stream, stream_id: StreamId::new(7), partition, start, goal };
+            let isolation = if start == Latest { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
+            let sent = Fetch { stream, stream_id: StreamId::new(7), partition, start, isolation, goal };
             assert_eq!(fetch(&wire_fetch(&sent)), Ok(sent));
         }
         let [start, offset, next, high_watermark] = [1, 2, 3, 4].map(Offset::new);

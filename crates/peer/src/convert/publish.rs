@@ -15,6 +15,8 @@ use liftbridge_types::{
     ProducerEpoch, ProducerId, Sequence, Stamp, StreamName, Subject, Timestamp,
 };
 
+use super::transactions;
+
 /// Reads the headers of a message or a record.
 pub(super) fn headers(wire: Vec<v1::ForwardedHeader>) -> Vec<Header> {
     wire.into_iter().map(|v1::ForwardedHeader { name, value }| Header { name, value }).collect()
@@ -44,6 +46,7 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         expected_offset: wire.expected_offset,
         owner: wire.stamp.as_ref().and_then(|stamp| Owner::parse(&stamp.owner)),
         stamp: wire.stamp.as_ref().map(stamp),
+        is_transactional: false,
         rest: (!wire.rest.is_empty()).then(|| wire.rest.into_iter().map(further_message).collect()),
         forwarded_to: wire.leader_epoch.map(LeaderEpoch::new),
     }
@@ -86,6 +89,8 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         ack_policy,
         expected_offset,
         stamp,
+        // Only the leader takes such a message, so the broker forwards none.
+        is_transactional: _,
         owner,
         rest,
         forwarded_to,
@@ -225,6 +230,7 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::TooManyProducers => Reason::TooManyProducers(NOTHING),
         PublishError::StampsLost => Reason::StampsLost(NOTHING),
         PublishError::PartlyStored => Reason::PartlyStored(NOTHING),
+        PublishError::Transaction(error) => Reason::Transaction(transactions::wire_refusal(error)),
         PublishError::NotCommitted => Reason::NotCommitted(NOTHING),
         PublishError::DiskFull => Reason::DiskFull(NOTHING),
         PublishError::FilesExhausted => Reason::FilesExhausted(NOTHING),
@@ -278,6 +284,7 @@ fn error(reason: Reason) -> PublishError {
         Reason::TooManyProducers(_) => PublishError::TooManyProducers,
         Reason::StampsLost(_) => PublishError::StampsLost,
         Reason::PartlyStored(_) => PublishError::PartlyStored,
+        Reason::Transaction(reason) => PublishError::Transaction(transactions::refusal(&reason)),
         Reason::NotCommitted(_) => PublishError::NotCommitted,
         Reason::DiskFull(_) => PublishError::DiskFull,
         Reason::FilesExhausted(_) => PublishError::FilesExhausted,
@@ -347,6 +354,7 @@ mod tests {
                         compression: compression.parse().unwrap(),
                         ack_policy,
                         expected_offset: -1,
+                        is_transactional: false,
                         stamp: Stamp::from_wire((7, 2, 9), Some(5), false).ok().filter(|_| key.is_some()),
                         owner: key.as_ref().map(|_| Owner::user("ada")),
                         rest: key.clone().map(|value| [Message { value, ..Message::default() }].into()),
@@ -394,6 +402,7 @@ mod tests {
             PublishError::TooManyProducers,
             PublishError::StampsLost,
             PublishError::PartlyStored,
+            PublishError::Transaction(liftbridge_transactions::TransactionError::StillOpen),
             PublishError::NotCommitted,
             PublishError::Resume(MetadataUnavailable::NoLeader { why: None }),
             PublishError::Resume(MetadataUnavailable::LogFailed { reason: "r".into() }),

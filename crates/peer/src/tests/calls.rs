@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_broker::calls::{AskCommitted, AskExtent, ForKeeper, Propose};
+use liftbridge_broker::calls::{AskCommitted, AskExtent, ForKeeper, Propose, WriteMarkers};
 use liftbridge_broker::{
     BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
     JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
     PublishReply, Rejection, SetCursor, StoredPosition, UnreadPartitions,
 };
+use liftbridge_transactions::{JoinTransaction, Marker, Outcome, Producer};
 use liftbridge_types::{AckPolicy, BrokerIncarnation, GroupId, Message, Offset, PartitionId, StreamId};
 
 use crate::pairs::LinkEvent;
@@ -78,11 +79,33 @@ async fn a_cursor_is_asked_for_at_another_server() {
     // These are more calls than may run at the same time.
     let asked = (0..600).map(|_| a.ask(ForKeeper { request: fetch.clone(), known, patience }));
     assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
-    let set =
-        SetCursor { name, position: 1, stream: None, reset: false, member: None, connection_id: None, owner: None };
+    let set = SetCursor {
+        name,
+        position: 1,
+        stream: None,
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+        producer: None,
+    };
     let refused = a.ask(ForKeeper { request: set, known, patience }).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
     drop(b);
+}
+
+#[tokio::test]
+async fn markers_pass_the_joins_that_wait_for_them() {
+    let (a, _b) = pair(Means::default()).await;
+    let producer = Producer::default();
+    let join = JoinTransaction { producer, client: None, participants: Vec::new(), only_checks: false };
+    let joins = futures_util::future::select_all((0..300).map(|_| Box::pin(a.ask(join.clone()))));
+    let marker = Marker { producer, serial: 1, outcome: Outcome::Commit };
+    tokio::select! {
+        biased;
+        _ = joins => panic!("the marker has waited for the end of a join"),
+        missing = a.ask(WriteMarkers { marker, participants: Vec::new() }) => assert_eq!(missing, Ok(Vec::new())),
+    }
 }
 
 #[tokio::test]

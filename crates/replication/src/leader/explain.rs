@@ -239,8 +239,13 @@ mod tests {
 
     /// Appends one message. If `synced`, it is on the leader's stable storage.
     fn append(leader: &mut Leader, synced: bool) {
-        let proposal =
-            Proposal { id: ProposalId::new(1), message_count: 1, ack_policy: AckPolicy::Leader, expected_offset: None };
+        let proposal = Proposal {
+            id: ProposalId::new(1),
+            message_count: 1,
+            ack_policy: AckPolicy::Leader,
+            expected_offset: None,
+            is_marker: false,
+        };
         step(leader, Event::Proposed(proposal));
         let offsets = leader.log_end()..leader.log_end().next();
         step(leader, Event::Appended { offsets, time: Timestamp::from_nanos(1) });

@@ -98,7 +98,7 @@ impl Fixture {
         expected_offset: Option<u64>,
     ) -> Vec<Effect> {
         let (id, expected_offset) = (ProposalId::new(id), expected_offset.map(Offset::new));
-        self.step(Event::Proposed(Proposal { id, message_count, ack_policy, expected_offset }))
+        self.step(Event::Proposed(Proposal { id, message_count, ack_policy, expected_offset, is_marker: false }))
     }
 
     /// Writes the batch at time `time`.

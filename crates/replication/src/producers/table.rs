@@ -77,6 +77,11 @@ impl ProducerTable {
         self.producers.contains_key(&id)
     }
 
+    /// The epoch and the sequences of the producer's newest messages.
+    pub fn newest_of(&self, id: ProducerId) -> Option<Run> {
+        self.producers.get(&id)?.runs.newest().copied()
+    }
+
     /// The producer with this id.
     pub fn summary_of(&self, id: ProducerId) -> Option<ProducerSummary> {
         let Producer { runs, last_time } = self.producers.get(&id)?;

@@ -229,8 +229,10 @@ impl Node {
             let id = ProposalId::new(self.next_id);
             self.next_id += 1;
             self.pending_replies.insert(id.get(), (*value, ack_policy));
-            let is_in = self
-                .step(Event::Proposed(Proposal { id, message_count: 1, ack_policy, expected_offset: None }), around);
+            let is_in = self.step(
+                Event::Proposed(Proposal { id, message_count: 1, ack_policy, expected_offset: None, is_marker: false }),
+                around,
+            );
             if is_in {
                 batch.push(*value);
             }

@@ -49,6 +49,8 @@ impl<T> Call<T> {
         let patience = match rpc {
             // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
             "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
+            // Other users' readers wait for it.
+            "EndTransaction" => return Ok(call),
             "Publish" | "PublishToSubject" | "PublishBatch" => patience_of_publish(deadline),
             _ => Some(patience_of_call(deadline)),
         };

@@ -124,6 +124,7 @@ fn without_empty_times(partition: &mut PartitionMetadata) {
 fn without_offsets(partition: &mut PartitionMetadata) {
     partition.high_watermark = 0;
     partition.newest_offset = 0;
+    partition.last_stable_offset = 0;
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod metadata;
 mod producers;
 mod publish;
 mod subscribe;
+mod transactions;
 
 use liftbridge_broker::InvalidCursorName;
 use liftbridge_types::{
@@ -40,6 +41,9 @@ pub(crate) use publish::{
     wanted_compression, wire_ack_policy,
 };
 pub(crate) use subscribe::subscribe;
+pub(crate) use transactions::{
+    described_transaction, end_transaction, ended_transaction, list_names, open_name, transactional_producer,
+};
 
 /// A request that is invalid in any state of the server.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -70,6 +74,10 @@ pub(crate) enum InvalidRequest {
     Group { bytes: usize },
     #[error("Invalid partitions {partitions}")]
     Partitions { partitions: i32 },
+    #[error("Invalid partition {partition}")]
+    Partition { partition: i32 },
+    #[error("a transaction has at most {limit} partitions")]
+    LastMessages { limit: usize },
     #[error("Invalid replicationFactor {factor}")]
     ReplicationFactor { factor: i32 },
     #[error("Correlation id is {bytes} bytes long, the limit is {limit}")]
@@ -82,6 +90,8 @@ pub(crate) enum InvalidRequest {
     StartPosition { number: i32 },
     #[error("Unknown StopPosition {number}")]
     StopPosition { number: i32 },
+    #[error("Unknown Isolation {number}")]
+    Isolation { number: i32 },
     #[error("Consumer id cannot be empty when group id is provided")]
     ConsumerId,
     #[error("No {field} provided")]

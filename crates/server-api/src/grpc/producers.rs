@@ -54,9 +54,7 @@ impl ApiService {
             return Ok(v1::OpenProducerResponse { id: id.get(), epoch: 0 });
         }
         let name = ProducerName::new(&name).map_err(|error| status::invalid(&format!("producer: {error}")))?;
-        // Names are few, so only a client that may publish somewhere gets one.
-        let stream = self.broker.publishing().find_stream(|stream| caller.may(Need::on(Action::Publish, stream)));
-        let admitted = ask(&caller, Need::on(Action::Publish, stream.as_ref().map_or("*", |it| it.as_str())))?;
+        let admitted = caller.admit_publisher(Action::Publish.name(), ()).map_err(status::refused)?;
         let opened = self.broker.publishing().open_producer(&admitted, name).await;
         let (id, epoch) = opened.map_err(|error| status::open_producer(&error))?;
         Ok(v1::OpenProducerResponse { id: id.get(), epoch: epoch.get().into() })

@@ -11,6 +11,9 @@ use super::settings::Settings;
 
 const PORT_DEFAULT: u16 = 9092;
 const OFFSETS_RETENTION_MIN: Duration = Duration::from_mins(1);
+/// The shortest session and heartbeat interval of members with `group.protocol=consumer`.
+const SESSION_MIN_MS: i32 = 1000;
+const HEARTBEAT_MIN_MS: i32 = 50;
 
 /// The Kafka listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +66,8 @@ impl Kafka {
         let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
         let usual = GroupRules::default();
         let session_min = millis(settings.duration("kafka.groups.session.timeout.min")).max(1);
+        let session = millis(settings.duration("kafka.groups.consumer.session.timeout")).max(SESSION_MIN_MS);
+        let heartbeat = millis(settings.duration("kafka.groups.consumer.heartbeat.interval"));
         let retention = settings.duration("kafka.groups.offsets.retention").max(OFFSETS_RETENTION_MIN);
         let config = KafkaConfig {
             listeners,
@@ -76,6 +81,8 @@ impl Kafka {
             groups: GroupRules {
                 first_rebalance_delay_ms: millis(settings.duration("kafka.groups.initial.rebalance.delay")).into(),
                 session_timeouts_ms: session_min..=session_min.max(*usual.session_timeouts_ms.end()),
+                consumer_session_timeout_ms: session,
+                consumer_heartbeat_interval_ms: heartbeat.clamp(HEARTBEAT_MIN_MS, session / 2),
                 offsets_retention_ms: retention.as_millis().try_into().unwrap_or(i64::MAX),
                 ..usual
             },

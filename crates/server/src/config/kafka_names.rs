@@ -35,6 +35,7 @@ const NAMES: &[(&str, &[&str])] = &[
     ("unclean.leader.election", &["unclean.leader.election.enable"]),
     ("limits.connections", &["max.connections"]),
     ("producers.expire.after", &["producer.id.expiration.ms"]),
+    ("transactions.timeout.max", &["transaction.max.timeout.ms"]),
     ("shutdown.graceful", &["controlled.shutdown.enable"]),
     ("auth.superusers", &["super.users"]),
     ("tls.cert", &["ssl.keystore.location"]),

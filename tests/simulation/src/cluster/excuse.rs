@@ -27,10 +27,12 @@ pub(super) enum Excuse {
     CompactedGap,
     /// A reader passes offsets that some replica has removed, or was asked to remove. It may have read another one.
     RemovedGap,
+    /// The checkers could not read some records when they were committed, because their log was closed at once.
+    Unseen,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 13] = [
         Self::GivenUp,
         Self::Rot,
         Self::OlderFiles,
@@ -43,6 +45,7 @@ impl Excuse {
         Self::UnreadStamps,
         Self::CompactedGap,
         Self::RemovedGap,
+        Self::Unseen,
     ];
 
     /// Its name in the summary.
@@ -60,6 +63,7 @@ impl Excuse {
             Self::UnreadStamps => "excuse: table without the stamps of removed batches",
             Self::CompactedGap => "excuse: gap in a compacted stream",
             Self::RemovedGap => "excuse: gap of removed messages",
+            Self::Unseen => "excuse: commit that the checkers could not read",
         }
     }
 }

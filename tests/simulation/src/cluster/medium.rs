@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use liftbridge_broker::{Acked, Probe, ReplicaProbe};
 use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
-use liftbridge_commitlog::{FaultyVolume, JOURNAL_DIRECTORY, JournalContent, Storage, SyncPolicy, Volume};
+use liftbridge_commitlog::{FaultyVolume, JOURNAL_DIRECTORY, JournalContent, Rehearsal, Storage, SyncPolicy, Volume};
 use liftbridge_types::{AckPolicy, Offset, PartitionId, StreamName};
 use parking_lot::Mutex;
 
@@ -124,5 +124,10 @@ fn durable_end(volume: &FaultyVolume, directory: &str) -> Option<Offset> {
         });
         scanned.ok().and(end)
     });
-    last_end.or_else(|| files.last().map(|file| file.base))
+    let newest_base = files.last()?.base;
+    Some(match last_end {
+        // A file that retention could not rename stays until the next opening, and may be the last one with records.
+        Some(end) if end < newest_base => Rehearsal::of(&storage).map_or(end, |log| end.max(log.offsets().start)),
+        end => end.unwrap_or(newest_base),
+    })
 }

@@ -5,9 +5,23 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use liftbridge_broker::calls::{Answer, Call};
 use liftbridge_dice::Dice;
 
 use super::words::Packet;
+
+/// The longest further delay of a packet about a transaction, in milliseconds. It outlasts the caller's patience.
+const LATE_MAX: u64 = 8000;
+
+/// What happens to the joins, votes and markers of transactions, besides the weather.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Meddling {
+    Never,
+    /// Some are lost, are late, or come again later.
+    Sometimes,
+    /// All markers are lost.
+    NoMarkers,
+}
 
 /// A packet on its way.
 #[derive(Debug)]
@@ -50,6 +64,7 @@ impl Weather {
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) weather: Weather,
+    pub(super) meddling: Meddling,
     flights: Vec<Flight>,
     /// The cut connections, as sender and receiver.
     cut: BTreeSet<(u64, u64)>,
@@ -60,7 +75,13 @@ pub(super) struct Network {
 impl Network {
     /// A network of the best quality.
     pub(super) fn new() -> Self {
-        Self { weather: Weather::FAIR, flights: Vec::new(), cut: BTreeSet::new(), broken: BTreeSet::new() }
+        Self {
+            weather: Weather::FAIR,
+            meddling: Meddling::Never,
+            flights: Vec::new(),
+            cut: BTreeSet::new(),
+            broken: BTreeSet::new(),
+        }
     }
 
     /// Sends a packet.
@@ -75,7 +96,21 @@ impl Network {
             }
             return;
         }
-        // A call must not arrive twice.
+        if self.meddling == Meddling::NoMarkers && matches!(packet, Packet::Call(_, Call::WriteMarkers(_))) {
+            return;
+        }
+        if self.meddling == Meddling::Sometimes && is_of_transaction(&packet) {
+            let due = now + Duration::from_millis(dice.below(LATE_MAX) >> dice.below(8));
+            match (dice.below(300), &packet) {
+                (0, _) => return,
+                (1..10, _) => return self.flights.push(Flight { due, from, to, packet }),
+                (10..90, Packet::Call(number, call)) => {
+                    self.flights.push(Flight { due, from, to, packet: Packet::Call(*number, call.clone()) });
+                }
+                _ => {}
+            }
+        }
+        // Other calls must not arrive twice.
         let copy = match &packet {
             Packet::Raft(bytes) if dice.percent(doubled) => Some(Packet::Raft(bytes.clone())),
             Packet::Partition(key, message) if dice.percent(doubled) => Some(Packet::Partition(*key, message.clone())),
@@ -134,6 +169,22 @@ impl Network {
     /// Whether two servers can reach each other in both directions.
     pub(super) fn joins(&self, one: u64, other: u64) -> bool {
         !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
+    }
+}
+
+fn is_of_transaction(packet: &Packet) -> bool {
+    match packet {
+        Packet::Call(_, call) => {
+            matches!(
+                call,
+                Call::JoinTransaction(_) | Call::Prepare(_) | Call::WriteMarkers(_) | Call::TransactionStanding(_)
+            )
+        }
+        Packet::Answer(_, Some(answer)) => matches!(
+            answer,
+            Answer::JoinTransaction(_) | Answer::Prepare(_) | Answer::WriteMarkers(_) | Answer::TransactionStanding(_)
+        ),
+        _ => false,
     }
 }
 

@@ -6,6 +6,7 @@ mod kafka;
 mod publishing;
 mod reading;
 mod replicas;
+mod transacting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

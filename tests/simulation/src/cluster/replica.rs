@@ -1,11 +1,11 @@
 //! A replica of a partition on one server, as readers and publishers see it.
 
 use liftbridge_broker::ReplicaProbe;
-use liftbridge_commitlog::LogView;
+use liftbridge_commitlog::{DecidedEnds, LogView};
 use liftbridge_partition::RunState;
 use liftbridge_types::{BrokerIncarnation, LeaderEpoch, Offset};
 
-use super::words::{Leadership, PartitionKey, Target, broker, is_internal};
+use super::words::{Leadership, PartitionKey, Target, broker, is_output, is_reserved};
 
 /// A part of the reason for which a replica is offline if its leader lacks committed records.
 const IRRECONCILABLE: &str = "one of the two has lost what was committed";
@@ -36,6 +36,7 @@ pub(super) struct Sight {
     pub(super) release_count: u64,
     pub(super) log_end: Offset,
     pub(super) high_watermark: Offset,
+    pub(super) decided: DecidedEnds,
     view: Option<LogView>,
 }
 
@@ -52,6 +53,7 @@ impl Sight {
             release_count: probe.published_state().release_count(),
             log_end: seen.log_end,
             high_watermark: seen.high_watermark,
+            decided: seen.decided,
             view,
         }
     }
@@ -98,9 +100,14 @@ impl Replica {
         self.sight.view.as_ref()
     }
 
-    /// Whether clients publish to it and read it. They do not use the servers' own streams.
+    /// Whether transactions write to it.
+    pub(super) fn is_output(&self) -> bool {
+        is_output(self.probe.route().stream.as_str())
+    }
+
+    /// Whether the clients without transactions publish to it and read it.
     pub(super) fn is_for_clients(&self) -> bool {
-        !is_internal(self.probe.route().stream.as_str())
+        !is_reserved(self.probe.route().stream.as_str())
     }
 
     /// Whether it may serve readers: it leads, or is in sync according to the metadata.

@@ -11,6 +11,7 @@ use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
 use super::parcel::Receipt;
+use super::transactor::Acted;
 
 /// A partition of a stream. The stream's id tells it from other streams of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,10 +36,18 @@ pub(super) struct Target {
 /// The streams that keep the positions of consumer groups, and the cluster's activity.
 pub(super) const CURSORS: &str = "__cursors";
 pub(super) const ACTIVITY: &str = "__activity";
+/// The coordinators' stream, and the two that transactions write to.
+pub(super) const TRANSACTIONS: &str = "__transactions";
+pub(super) const OUTPUT: &str = "output";
+pub(super) const COMPACTED_OUTPUT: &str = "compacted-output";
 
-/// Whether the stream with this name belongs to the servers.
-pub(super) fn is_internal(name: &str) -> bool {
-    name.starts_with("__")
+pub(super) fn is_output(name: &str) -> bool {
+    matches!(name, OUTPUT | COMPACTED_OUTPUT)
+}
+
+/// Whether the stream with this name belongs to the servers, or to the transactional producers.
+pub(super) fn is_reserved(name: &str) -> bool {
+    name.starts_with("__") || is_output(name)
 }
 
 /// The broker id of a server.
@@ -204,6 +213,16 @@ pub(super) enum Said {
         bookmark: Bookmark,
         request: u64,
         told: BookmarkTold,
+    },
+    /// To a transactional producer.
+    Acted {
+        request: u64,
+        acted: Acted,
+    },
+    /// The position that transactions keep. It was asked for when `least` was committed.
+    Position {
+        least: u64,
+        found: u64,
     },
     /// To readers: everything before this offset is committed.
     Committed {

@@ -12,12 +12,15 @@ mod full_disk;
 mod handover;
 mod healing;
 mod judging;
+mod last_transactions;
 mod operator;
 mod producer_judging;
 mod producers;
 mod readers;
 mod reading;
 mod set_back;
+mod transacting;
+mod transaction_judging;
 mod upgrade;
 
 use std::cell::{Cell, RefCell};
@@ -32,8 +35,9 @@ use liftbridge_types::{Offset, StreamId, StreamName};
 use super::accident::Accident;
 use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
-    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, Decisions, GroupEpochs, GroupPlace, Leaders,
-    Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas, Watermarks,
+    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPlace,
+    Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas,
+    Transactions, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
@@ -46,6 +50,7 @@ use crate::trace::Trace;
 use clocks::Clocks;
 use producers::Producers;
 use reading::Question;
+use transacting::Transacting;
 use upgrade::Upgrade;
 
 /// The most servers in a world.
@@ -73,6 +78,7 @@ struct Rules {
     bookmarks: Bookmarks,
     bursts: Bursts,
     changes: Changes,
+    decided_ends: DecidedEnds,
     decisions: Decisions,
     duplicates: Duplicates,
     groups: GroupEpochs,
@@ -87,6 +93,7 @@ struct Rules {
     replicas: Replicas,
     sent: SentMessages,
     tables: Tables,
+    transactions: Transactions,
     watermarks: Watermarks,
 }
 
@@ -133,15 +140,18 @@ pub(super) struct World {
     removal_forced: BTreeSet<u64>,
     consumers: Vec<Consumer>,
     producers: Producers,
+    transacting: Transacting,
+    /// Partitions with records that could not be read when a server first showed them as committed.
+    unseen: BTreeSet<PartitionKey>,
     /// The offset before which a client has asked to remove the messages, by partition.
     trimmed: BTreeMap<PartitionKey, Offset>,
     /// The furthest that a server has moved the beginning of its log, by partition.
     log_starts: BTreeMap<PartitionKey, Offset>,
-    /// All streams that ever existed. Some are deleted, have the name of an earlier one, or belong to the servers.
+    /// All streams that ever existed. Some are deleted, have the name of an earlier one, or are reserved.
     names: BTreeMap<StreamId, StreamName>,
     deleted: BTreeSet<StreamId>,
     namesakes: BTreeSet<StreamId>,
-    internal: BTreeSet<StreamId>,
+    reserved: BTreeSet<StreamId>,
     /// The server that Kafka's clients take for the coordinator of their group.
     kafka_coordinator: Option<u64>,
     /// The streams of messages that are compacted.
@@ -195,12 +205,14 @@ impl World {
             removal_forced: BTreeSet::new(),
             consumers: consumers::all(),
             producers: Producers::default(),
+            transacting: Transacting::of_seed(seed),
+            unseen: BTreeSet::new(),
             trimmed: BTreeMap::new(),
             log_starts: BTreeMap::new(),
             names: BTreeMap::new(),
             deleted: BTreeSet::new(),
             namesakes: BTreeSet::new(),
-            internal: BTreeSet::new(),
+            reserved: BTreeSet::new(),
             kafka_coordinator: None,
             compacted: BTreeSet::new(),
             aging: BTreeSet::new(),
@@ -224,6 +236,9 @@ impl World {
         }
         self.shrink_table_segments()?;
         self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
+        if self.transacting.is_on() {
+            self.begin_transacting()?;
+        }
         (0..2).try_for_each(|_| self.create().map(drop))
     }
 
@@ -273,6 +288,7 @@ impl World {
         self.check_suspects()?;
         self.finish_power_cuts();
         self.let_consumers_work()?;
+        self.let_transactors_work()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
         }
@@ -365,6 +381,7 @@ impl World {
     /// Starts a process. Planned faults may make it end at once.
     fn start(&mut self, number: u64) -> Result<(), String> {
         self.lives += 1;
+        self.spoil_transaction_files(number);
         let mut join = self.numbers(|server| server.number != number);
         let first = self.dice.index(join.len());
         join.rotate_left(first);

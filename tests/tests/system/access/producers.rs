@@ -19,7 +19,7 @@ const DENIED: [Code; 4] = [Code::PermissionDenied; 4];
 type Producer = v1::OpenProducerResponse;
 
 fn stamp(Producer { id, epoch }: Producer, sequence: u32) -> wire::ProducerStamp {
-    wire::ProducerStamp { id, epoch, sequence, after: None, first: false }
+    wire::ProducerStamp { id, epoch, sequence, after: None, first: false, transactional: false }
 }
 
 fn stamped(producer: Producer, sequence: u32) -> wire::PublishRequest {

@@ -178,12 +178,30 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("Diagnose", Vec::new(), diagnose),
     ];
     let named = |rpc| vec![(rpc, Vec::new(), &[][..])];
+    let open_in = v1::TransactionPartition { stream: "orders".into(), partition: 0 };
+    let last = [v1::LastMessage { stream: "orders".into(), ..Default::default() }];
+    let producer = v1::TransactionalProducer { id: 7, epoch: 0 };
+    let commit = message!(v1::EndTransactionRequest { producer: producer, commit: true, last_messages: last });
+    let transactions: Vec<Case> = vec![
+        ("OpenTransactional", message!(v1::OpenTransactionalRequest { name: "n" }), &["Publish stream:orders"]),
+        ("EndTransaction", message!(v1::EndTransactionRequest { producer: producer }), &[]),
+        ("EndTransaction", commit, &["Publish stream:orders"]),
+        ("ListTransactions", Vec::new(), &[]),
+        (
+            "ListTransactions",
+            message!(v1::ListTransactionsRequest { open_in: open_in }),
+            &["ExplainPartition stream:orders"],
+        ),
+        ("AbortTransaction", Vec::new(), &[]),
+        ("DeleteTransactionalName", Vec::new(), &[]),
+    ];
     let services = [
         ("proto.API", [api_cases(), named("FetchMetadata")].concat()),
         ("liftbridge.v1.Admin", [admin_cases(), named("ListGroups")].concat()),
         ("liftbridge.v1.Access", [access_cases(), named("ListPolicy")].concat()),
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
+        ("liftbridge.v1.Transactions", transactions),
         ("liftbridge.v1.Operations", operations),
         ("liftbridge.v1.Archive", archive_cases()),
     ];
@@ -201,6 +219,7 @@ fn every_call_has_a_case() {
         include_str!("../../../../proto/liftbridge/v1/access.proto"),
         include_str!("../../../../proto/liftbridge/v1/batches.proto"),
         include_str!("../../../../proto/liftbridge/v1/producers.proto"),
+        include_str!("../../../../proto/liftbridge/v1/transactions.proto"),
         include_str!("../../../../proto/liftbridge/v1/operations.proto"),
         include_str!("../../../../proto/liftbridge/v1/archive.proto"),
     ];

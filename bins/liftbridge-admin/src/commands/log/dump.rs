@@ -2,7 +2,7 @@
 
 use liftbridge_client::Offset;
 use liftbridge_commitlog::scan::ScanItem;
-use liftbridge_commitlog::{Batch, BatchHeader};
+use liftbridge_commitlog::{Batch, BatchOutcome, BatchRole, LogView};
 use liftbridge_log_tools::{FoundLog, Walk};
 use serde::Serialize;
 
@@ -67,6 +67,12 @@ struct BatchView<'a> {
     /// The stamp of the first record, as in `producer 7, epoch 0, sequence 12`.
     #[serde(skip_serializing_if = "Option::is_none")]
     stamp: Option<String>,
+    /// `commit` or `abort`, if the batch ends a transaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marker: Option<&'static str>,
+    /// The outcome, if its records are in a transaction: `committed`, `aborted`, `open` or `unknown`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<&'static str>,
 }
 
 #[derive(Debug, Serialize)]
@@ -91,7 +97,7 @@ pub(super) fn run(arguments: &DumpArguments, output: &mut Output) -> Result<(), 
         let walk = Walk::new(&log.directory, &keys, Offset::new(arguments.from_offset));
         let columns = MessageColumns::default();
         let mut dump = Dump { log, batches_only: arguments.batches, columns, output };
-        let damaged = unread.found(walk.run(|file, item| dump.write(file, item)))?;
+        let damaged = unread.found(walk.run(|file, item, view| dump.write(file, item, view)))?;
         unread.damaged += damaged.unwrap_or_default() as u64;
         output.flush()?;
     }
@@ -113,10 +119,10 @@ struct Dump<'a> {
 }
 
 impl Dump<'_> {
-    fn write(&mut self, file: &str, item: &ScanItem) -> Result<(), Failure> {
+    fn write(&mut self, file: &str, item: &ScanItem, view: &LogView) -> Result<(), Failure> {
         match item {
             ScanItem::Batch { file_position, batch } => {
-                self.write_line(LineView::Batch(BatchView::of(file, *file_position, batch.header())))?;
+                self.write_line(LineView::Batch(BatchView::of(file, *file_position, batch, view.outcome_of(batch))))?;
                 if self.batches_only { Ok(()) } else { self.write_records(batch) }
             }
             ScanItem::Damaged { file_position, bytes, first, resume, error } => {
@@ -162,7 +168,8 @@ impl LineView<'_> {
 }
 
 impl<'a> BatchView<'a> {
-    fn of(file: &'a str, file_position: u64, header: &BatchHeader) -> Self {
+    fn of(file: &'a str, file_position: u64, batch: &Batch, outcome: BatchOutcome) -> Self {
+        let (header, role) = (batch.header(), batch.role());
         Self {
             file,
             file_position,
@@ -175,9 +182,17 @@ impl<'a> BatchView<'a> {
             append_time: values::time_text(header.append_time),
             stable_end: header.stable_end.map(|offset| offset.get()),
             high_watermark: header.high_watermark.map(|offset| offset.get()),
-            stamp: header
-                .producer
-                .map(|it| format!("producer {}, epoch {}, sequence {}", it.id, it.epoch, it.base_sequence)),
+            stamp: header.producer.map(|it| match role.is_marker() {
+                true => format!("producer {}, epoch {}", it.id, it.epoch),
+                false => format!("producer {}, epoch {}, sequence {}", it.id, it.epoch, it.base_sequence),
+            }),
+            marker: role.is_marker().then_some(if role == BatchRole::Commit { "commit" } else { "abort" }),
+            transaction: (role == BatchRole::Transactional).then_some(match outcome {
+                BatchOutcome::Committed => "committed",
+                BatchOutcome::Aborted => "aborted",
+                BatchOutcome::Open => "open",
+                _ => "unknown",
+            }),
         }
     }
 
@@ -185,10 +200,15 @@ impl<'a> BatchView<'a> {
         let Self { file, file_position, bytes, base_offset, last_offset, records, leader_epoch, append_time, .. } =
             self;
         let locked = if self.locked { " (encrypted: see --key-file)" } else { "" };
+        let content = match (self.marker, self.transaction) {
+            (Some(marker), _) => format!("{marker} marker"),
+            (None, Some(outcome)) => format!("{records} records{locked}, transaction {outcome}"),
+            (None, None) => format!("{records} records{locked}"),
+        };
         let committed = self.high_watermark.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
         let stamp = self.stamp.as_ref().map(|stamp| format!(", {stamp}")).unwrap_or_default();
         format!(
-            "batch {base_offset}..={last_offset}: {records} records{locked}, {bytes} bytes at {file}:{file_position}, \
+            "batch {base_offset}..={last_offset}: {content}, {bytes} bytes at {file}:{file_position}, \
              leader epoch {leader_epoch}, appended {append_time}, committed to {committed} then{stamp}"
         )
     }

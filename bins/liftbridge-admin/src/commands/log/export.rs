@@ -10,14 +10,17 @@ use indicatif::ProgressBar;
 use liftbridge_client::{AckPolicy, Outgoing, PartitionId, Partitioner, Start, Stop};
 use liftbridge_commitlog::Record;
 use liftbridge_ingest_formats::Cells;
-use liftbridge_log_tools::{FoundLog, KeySources, LogName, Messages, OpenedLog, Point, Selection, ToolError};
+use liftbridge_log_tools::{
+    FoundLog, KeySources, LogName, Messages, OpenedLog, Point, Selection, ToolError, Uncommitted,
+};
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::log::arguments::{DirectoryArgument, KeyArguments};
 use crate::commands::log::unread::Unread;
 use crate::commands::publish::delivery::Delivery;
 use crate::failure::{self, Failure};
-use crate::output::Output;
+use crate::isolation::Isolation;
+use crate::output::{Output, note};
 use crate::progress;
 use crate::values;
 use form::Form;
@@ -34,6 +37,9 @@ pub(crate) struct ExportArguments {
     /// Where to end: latest, offset:N, or a time as for --from.
     #[arg(long, value_parser = values::stop, allow_hyphen_values = true, value_name = "POSITION", default_value = "latest")]
     to: Stop,
+    /// Which messages of transactions to read.
+    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = Isolation::ReadCommitted)]
+    isolation: Isolation,
     /// How messages are written: an object of JSON or a record of CSV on a line, or nothing but each value and a
     /// line feed.
     #[arg(long = "as", value_enum, value_name = "FORM", default_value_t = Form::Json)]
@@ -83,7 +89,7 @@ impl ExportArguments {
     }
 
     fn open<'a>(&self, log: &'a FoundLog, keys: &'a KeySources) -> Result<Reading<'a>, Failure> {
-        let log = OpenedLog::open(&log.directory, keys)?;
+        let opened = OpenedLog::open(&log.directory, keys)?;
         let from = match self.from {
             Start::Earliest => None,
             Start::Offset(offset) => Some(Point::Offset(offset)),
@@ -98,8 +104,9 @@ impl ExportArguments {
             Stop::Latest | Stop::OnCancel => None,
         };
         // The stream that is published to may already have a value for a key that was deleted here.
-        let messages = log.messages(Selection { from, to, has_remains: self.publish.is_some() }, values::now())?;
-        Ok(Reading { bar: progress::messages(Some(messages.offset_count())), messages })
+        let (has_remains, has_uncommitted) = (self.publish.is_some(), self.isolation == Isolation::ReadUncommitted);
+        let messages = opened.messages(Selection { from, to, has_remains, has_uncommitted }, values::now())?;
+        Ok(Reading { log, bar: progress::messages(Some(messages.offset_count())), messages })
     }
 
     async fn publish(
@@ -174,6 +181,7 @@ impl ExportArguments {
 
 /// The messages of a log, and a progress bar that disappears with them.
 struct Reading<'a> {
+    log: &'a FoundLog,
     messages: Messages<'a>,
     bar: ProgressBar,
 }
@@ -186,6 +194,11 @@ impl Reading<'_> {
             failure::tell(&ToolError::from(damage).into());
         });
         self.bar.set_position(self.messages.read_count());
+        let left_out = self.messages.left_out();
+        if matches!(next, Ok(None)) && left_out != Uncommitted::default() {
+            note!("{}: left out {left_out} (see --isolation read_uncommitted)", self.log.title());
+            unread.damaged = unread.damaged.max(u64::from(left_out.unknown_messages > 0));
+        }
         Ok(unread.found(next)?.flatten())
     }
 }

@@ -1,6 +1,6 @@
 //! `log stats`: shows what partitions contain.
 
-use liftbridge_log_tools::{Contents, Stats, count};
+use liftbridge_log_tools::{Contents, Stats, TransactionCounts, count};
 use serde::Serialize;
 
 use crate::commands::log::arguments::{DirectoryArgument, KeyArguments, PartitionArgument};
@@ -30,7 +30,7 @@ struct StatsView {
 }
 
 pub(super) fn run(arguments: &StatsArguments, output: &mut Output) -> Result<(), Failure> {
-    let (mut rows, mut total) = (Vec::new(), Total::default());
+    let (mut rows, mut transactions, mut total) = (Vec::new(), Vec::new(), Total::default());
     let (search, keys) = (arguments.directory.search(arguments.partition.partition), arguments.keys.sources());
     let logs = search.partitions()?;
     let mut unread = Unread::new(search.is_one_log()?);
@@ -42,6 +42,10 @@ pub(super) fn run(arguments: &StatsArguments, output: &mut Output) -> Result<(),
         }
         let stats = StatsView::of(stats);
         total.add(&stats);
+        if let Some(TransactionCounts { commit_markers, abort_markers, uncommitted }) = stats.contents.transactions {
+            let title = log.title();
+            transactions.push(format!("\n{title}: {commit_markers} commits, {abort_markers} aborts, {uncommitted}"));
+        }
         match output.format() {
             Format::Json => output.json(&OfLog::new(&log, stats))?,
             Format::Table => rows.push(row(&log, stats.cells())),
@@ -49,6 +53,9 @@ pub(super) fn run(arguments: &StatsArguments, output: &mut Output) -> Result<(),
     }
     if output.format() == Format::Table {
         output.line(&table(&COLUMNS, rows))?;
+        if !transactions.is_empty() {
+            output.line(&transactions.concat())?;
+        }
         if total.partitions > 1 {
             output.line(&total.text())?;
         }

@@ -6,6 +6,7 @@ use liftbridge_client::{Client, ExplainedPartition, ExplainedReplica, PartitionI
 use serde::Serialize;
 
 use crate::commands::partitions::ids_text;
+use crate::commands::transactions::TransactionView;
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
 use crate::storage_view::StorageView;
@@ -13,6 +14,8 @@ use crate::values;
 
 /// How long the leader may take to tell how long it keeps message ids.
 const IDS_PATIENCE: Duration = Duration::from_secs(1);
+/// The leader asks the coordinator for the name of a transaction.
+const TRANSACTIONS_PATIENCE: Duration = Duration::from_secs(3);
 const TIERS_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
@@ -52,6 +55,9 @@ struct ExplanationView {
     /// Which messages are in the object store, and which on disks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tiers: Vec<TierView>,
+    /// The oldest open transaction. Readers of committed messages wait at its first offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_by: Option<TransactionView>,
 }
 
 #[derive(Debug, Serialize)]
@@ -103,6 +109,10 @@ pub(in crate::commands) async fn explain_one(
         let known = asked.await.ok().and_then(Result::ok).filter(|known| known.kept_window < known.duplicate_window);
         view.short_window = known.as_ref().map(ids_text);
     }
+    if view.log_end.is_some() && !view.paused {
+        let open = tokio::time::timeout(TRANSACTIONS_PATIENCE, client.transactions_open_in(stream, partition)).await;
+        view.held_by = open.ok().and_then(|open| open.ok()?.into_iter().next()).map(TransactionView::of);
+    }
     // Older servers do not know this call.
     let tiers = tokio::time::timeout(TIERS_PATIENCE, client.archive().explain(stream, partition)).await;
     let tiers = tiers.ok().and_then(Result::ok).unwrap_or_default();
@@ -137,6 +147,7 @@ impl ExplanationView {
             leader: explained.leader,
             short_window: None,
             tiers: Vec::new(),
+            held_by: None,
         }
     }
 
@@ -145,7 +156,7 @@ impl ExplanationView {
         let replicas = table(&header, self.replicas.iter().map(ReplicaView::cells));
         format!(
             "partition  {} of {}{}\nleader     {}, leader epoch {}, partition epoch {}\nin sync    {} of {}, `ALL` needs {}\n\
-             log        {}{}{}{}{}\n\n{replicas}\n\n{}{}",
+             log        {}{}{}{}{}{}\n\n{replicas}\n\n{}{}",
             self.partition,
             self.stream,
             self.state(),
@@ -156,6 +167,7 @@ impl ExplanationView {
             self.replicas.len(),
             self.isr_min,
             self.log(),
+            self.held_by.as_ref().map(|it| format!("\nreaders    {}", it.holding_text())).unwrap_or_default(),
             self.tiers
                 .iter()
                 .map(|it| format!("\n{:<11}{}", it.topic, printable(&it.text)))

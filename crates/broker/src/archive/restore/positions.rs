@@ -185,13 +185,13 @@ async fn publish(broker: &Broker, stream: &str, records: Vec<(PartitionId, Messa
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_types::internal_streams::{ALL, Keeps};
+    use liftbridge_types::internal_streams::{ALL, Keeps, TRANSACTIONS};
 
     use super::*;
 
     #[test]
-    fn a_restore_brings_back_every_table() {
+    fn a_restore_brings_back_every_table_but_that_of_transactions() {
         let tables = ALL.iter().filter(|stream| stream.keeps == Keeps::Table).map(|stream| stream.name);
-        assert_eq!(Vec::from_iter(tables), TABLES);
+        assert_eq!(Vec::from_iter(tables.filter(|name| *name != TRANSACTIONS.name)), TABLES);
     }
 }

@@ -361,7 +361,7 @@ async fn an_in_sync_replica_serves_a_subscriber_that_asks_for_one() {
     cluster
         .until("the follower knows that it is committed", |broker| {
             let stream = broker.admin().describe_stream(&Authorized::internal(()), "orders");
-            stream.is_some_and(|stream| stream.partitions[0].high_watermark == Some(Offset::new(1)))
+            stream.is_some_and(|stream| stream.partitions[0].visible_end == Some(Offset::new(1)))
         })
         .await;
     let request = Subscribe { read_isr_replica: true, ..reading("orders", 0) };

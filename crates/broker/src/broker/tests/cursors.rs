@@ -29,6 +29,7 @@ pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position:
             member: None,
             connection_id: None,
             owner: None,
+            producer: None,
         }))
         .await
 }
@@ -46,6 +47,7 @@ async fn reset(broker: &Broker, position: i64) -> Result<(), CursorError> {
             member: None,
             connection_id: None,
             owner: None,
+            producer: None,
         }))
         .await
 }
@@ -183,8 +185,16 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
     };
     let set = async |connection, position, reset| {
         let connection_id = Some(ConnectionId::new(connection, &open));
-        let set =
-            SetCursor { name: name.clone(), position, stream: None, reset, member: None, connection_id, owner: None };
+        let set = SetCursor {
+            name: name.clone(),
+            position,
+            stream: None,
+            reset,
+            member: None,
+            connection_id,
+            owner: None,
+            producer: None,
+        };
         broker.cursors().set_cursor(Authorized::internal(set)).await
     };
     assert_eq!(ask(1).await, -1);
@@ -206,6 +216,7 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
         member: None,
         connection_id: None,
         owner: None,
+        producer: None,
     };
     let asks_here = broker.cursors().set_cursor_for_another(passed_on, None).await;
     assert!(matches!(asks_here, Err(CursorError::NotLeader { .. })), "its connection is not known: {asks_here:?}");
@@ -282,6 +293,7 @@ async fn a_late_commit_does_not_count_in_the_next_stream_of_that_name() {
                 member: None,
                 connection_id: None,
                 owner: None,
+                producer: None,
             }))
             .await
             .unwrap();

@@ -92,7 +92,7 @@ async fn a_paused_partition_is_described_as_before_after_a_restart() {
     pause(&broker, "orders", &[], false).await.unwrap();
     let ends = |broker: &Broker| -> Vec<_> {
         let described = broker.admin().describe_stream(&Authorized::internal(()), "orders").unwrap();
-        described.partitions.iter().map(|partition| (partition.log_end, partition.high_watermark)).collect()
+        described.partitions.iter().map(|partition| (partition.newest_end, partition.visible_end)).collect()
     };
     let before = ends(&broker);
     let (two, none) = (Some(Offset::new(2)), Some(Offset::ZERO));

@@ -20,7 +20,7 @@ async fn a_new_stream_is_described_by_its_defaults() {
         (partition.leader.clone(), partition.replicas.clone(), partition.isr.clone()),
         (Some(id.clone()), vec![id.clone()], vec![id])
     );
-    assert_eq!((partition.high_watermark, partition.log_end), (Some(Offset::ZERO), Some(Offset::ZERO)));
+    assert_eq!((partition.visible_end, partition.newest_end), (Some(Offset::ZERO), Some(Offset::ZERO)));
     assert!(!partition.paused && !partition.readonly);
     assert_eq!(broker.admin().describe_partition(&Authorized::internal(()), "orders", 1).as_ref(), Ok(partition));
     let brokers = broker.admin().describe_brokers(&Authorized::internal(()));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_groups::cursors::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 use liftbridge_metadata_raft::{LogIndex, PARTITIONS_PER_STREAM_MAX};
+use liftbridge_transactions::TransactionError;
 use liftbridge_types::{BrokerId, PartitionId, StreamId, group_of_cursor};
 use tokio::time::Instant;
 
@@ -35,6 +36,10 @@ impl CursorCalls<'_> {
     /// See [`CursorError`].
     pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
         let set = SetCursor { owner: request.owner().cloned(), ..request.into_request() };
+        // An older keeper would take the position for a plain one.
+        if set.producer.is_some() && !self.broker.transactions().are_on() {
+            return Err(CursorError::Publish(TransactionError::LevelNotReached.into()));
+        }
         self.check_partition(&set).await?;
         let Some((keeper, partition)) = self.other_keeper(&set.name).await else {
             return self.set_cursor_here(set, Asked::Keeper).await;

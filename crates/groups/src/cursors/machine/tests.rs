@@ -63,9 +63,10 @@ fn commit(
         member,
         connection_id: None,
         owner: None,
+        producer: None,
     };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
-    keeper.set(&set, Some(&extent), &around(Some(members)))?;
+    keeper.set(&set, None, Some(&extent), &around(Some(members)))?;
     store(keeper);
     keeper.find(&name(), None, &around(Some(members)))
 }
@@ -77,9 +78,17 @@ fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if
     let around = around(Some(&members));
     for position in [9, 7] {
         let member = Some(by("a", 5));
-        let set =
-            SetCursor { name: name(), position, stream: None, reset: false, member, connection_id: None, owner: None };
-        keeper.set(&set, None, &around).unwrap();
+        let set = SetCursor {
+            name: name(),
+            position,
+            stream: None,
+            reset: false,
+            member,
+            connection_id: None,
+            owner: None,
+            producer: None,
+        };
+        keeper.set(&set, None, None, &around).unwrap();
     }
     assert_eq!(keeper.effects.records.len(), 1, "a group does not go back");
     assert!(keeper.is_being_set(&name()));
@@ -115,8 +124,9 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         member: None,
         connection_id: None,
         owner: None,
+        producer: None,
     };
-    assert_eq!(keeper.set(&newer, None, &around(Some(&members))), Err(behind.clone()));
+    assert_eq!(keeper.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
     assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
 }
 
@@ -128,11 +138,54 @@ fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one()
     let mut commit = |epoch: u64| {
         // The member has the new stream's id, but read the earlier stream.
         let (stream, member) = (anew.stream, Some(by("a", epoch)));
-        let set =
-            SetCursor { name: name(), position: 4, stream, reset: false, member, connection_id: None, owner: None };
-        keeper.set(&set, None, &anew).unwrap();
+        let set = SetCursor {
+            name: name(),
+            position: 4,
+            stream,
+            reset: false,
+            member,
+            connection_id: None,
+            owner: None,
+            producer: None,
+        };
+        keeper.set(&set, None, None, &anew).unwrap();
         store(&mut keeper)
     };
     assert!(!commit(8));
     assert!(commit(9), "the group has changed with the stream");
+}
+
+#[test]
+fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_of_that_transaction() {
+    let own = CursorName { cursor: "job".to_owned(), ..name() };
+    let set = |name: &CursorName, position, member| SetCursor {
+        name: name.clone(),
+        position,
+        stream: None,
+        reset: false,
+        member,
+        connection_id: None,
+        owner: None,
+        producer: None,
+    };
+    let transaction = Transaction { producer: Default::default(), serial: 2 };
+    let marker = |serial, outcome| Marker { producer: transaction.producer, serial, outcome };
+    let late = CursorError::Late { partition: PartitionId::default() };
+    for (serial, outcome, expected) in [(2, Outcome::Commit, 9), (2, Outcome::Abort, 5), (3, Outcome::Commit, 5)] {
+        let mut keeper = Cursors::new(PartitionId::default());
+        keeper.set(&set(&own, 5, None), None, None, &around(None)).unwrap();
+        keeper.set(&set(&own, 9, None), Some(transaction), None, &around(None)).unwrap();
+        keeper.end_transaction(&marker(1, Outcome::Commit));
+        store(&mut keeper);
+        assert_eq!(keeper.open_transactions(), [transaction]);
+        assert_eq!(keeper.set(&set(&own, 7, None), None, None, &around(None)), Err(late.clone()));
+        keeper.end_transaction(&marker(serial, outcome));
+        assert_eq!(keeper.find(&own, None, &around(None)), Err(late.clone()));
+        store(&mut keeper);
+        assert_eq!(keeper.find(&own, None, &around(None)), Ok(expected));
+
+        let (unassigned, members) = (set(&name(), 9, Some(by("a", 12))), group(&[("a", 5)]));
+        let refused = keeper.set(&unassigned, Some(transaction), None, &around(Some(&members)));
+        assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
+    }
 }

@@ -21,7 +21,7 @@ impl Groups {
         request.protocols[0].metadata = vec![0; metadata_bytes].into();
         let joiner = Joiner { version: 9, unique: "x".into(), owner: Some(Owner::user(user)), ..Joiner::default() };
         self.effects.answers.clear();
-        self.join(&request, &joiner, 1);
+        self.join(&request, &joiner, &Topics(2), 1);
         self.joined().pop().map_or(ErrorCode::NONE, |joined| joined.error_code)
     }
 
@@ -39,7 +39,7 @@ impl Groups {
         let committed = Committed { metadata: "m".repeat(metadata_bytes), ..Committed::default() };
         let offsets = (0..count).map(|partition| (("t".to_owned(), partition), committed.clone())).collect();
         let owner = Owner::user(user);
-        let committer = Committer { generation: -1, member_id: "", instance_id: None, owner: Some(&owner) };
+        let committer = Committer { generation: -1, owner: Some(&owner), ..Committer::default() };
         self.commit(group, committer, offsets).unwrap().iter().filter(|code| **code == ErrorCode::NONE).count()
     }
 }
@@ -102,7 +102,7 @@ fn a_user_beyond_its_share_completes_a_rebalance() {
     groups.commit_many("ada", "filler", 1000, 0);
     groups.commit_many("bob", "other", 100, 0);
     let request = join_request("a-x", Some("a"));
-    groups.join(&request, &Joiner { owner: Some(Owner::user("ada")), ..Joiner::default() }, 3);
+    groups.join(&request, &Joiner { owner: Some(Owner::user("ada")), ..Joiner::default() }, &Topics(2), 3);
     assert_eq!((groups.get(GROUP).unwrap().generation, groups.assign("ada", GROUP, 1000)), (2, ErrorCode::NONE));
 }
 

@@ -62,6 +62,7 @@ impl World {
             self.groups.join(
                 &join_request(&consumer.id, instance),
                 &joiner,
+                &Topics(2),
                 *consumer.waits_for.insert(self.last_ticket),
             );
         } else {

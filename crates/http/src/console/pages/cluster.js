@@ -3,6 +3,7 @@
 import { get, post } from "./api.js";
 import { ask, button, element, fill, form, heading, note, submit, table, toned } from "./dom.js";
 import { count, size } from "./text.js";
+import { transactions } from "./transactions.js";
 
 /** @param {import("./app.js").Visit} visit */
 export function cluster(visit) {
@@ -29,7 +30,12 @@ export function cluster(visit) {
     const { level, servers } = await get("cluster");
     return [table("Servers", columns, servers), note(`The cluster is at feature level ${level}.`)];
   };
-  return [element("h1", {}, "Cluster"), visit.refreshing(draw), may.includes("Diagnose") && log(server)];
+  return [
+    element("h1", {}, "Cluster"),
+    visit.refreshing(draw),
+    transactions(visit),
+    may.includes("Diagnose") && log(server),
+  ];
 }
 
 function maintenance(visit, { id, maintenance: isOn }) {

@@ -31,7 +31,7 @@ export function openMessage(stream, message, mayPublish) {
     buttons.forEach((it) => it.setAttribute("aria-pressed", `${it.textContent === name}`));
   };
   show(text == null ? "Hex" : hasJson ? "JSON" : "Text");
-  const whole = url("value", { stream, partition, offset });
+  const whole = url("value", { stream, partition, offset, isolation: "read_uncommitted" });
   const hidden = message.header_count - headers.length;
   dialog(
     `Partition ${partition}, offset ${offset}`,

@@ -12,6 +12,7 @@ const RETRY_MILLISECONDS = 1000;
 const RANGES_SHOWN = 4;
 
 const STARTS = { "": "automatic", end: "the newest", earliest: "from the start" };
+const ISOLATIONS = { "": "only committed", read_uncommitted: "also open and aborted" };
 
 /** A condition is looked for in the whole stream. Without one, the newest messages matter most. */
 const startOf = (values) =>
@@ -19,7 +20,7 @@ const startOf = (values) =>
 
 /** @param {import("./app.js").Visit} visit */
 export function messages(visit, { may, paused }) {
-  const { stream, partition, key, text, header, start, at } = visit.parameters;
+  const { stream, partition, key, text, header, start, at, isolation } = visit.parameters;
   const open = (message) => openMessage(stream, message, may.includes("Publish"));
   /** @type {import("./dom.js").Column[]} */
   const columns = [
@@ -41,7 +42,9 @@ export function messages(visit, { may, paused }) {
   const view = new MessageView(visit, columns);
   const isLive = () => liveButton.ariaPressed === "true";
   const setLive = (isOn) => fill(liveButton, isOn ? "Stop" : "Watch live").setAttribute("aria-pressed", `${isOn}`);
-  const filterOf = (/** @type {any} */ { partition, key, text, header }) => ({ stream, partition, key, text, header });
+  const filterOf = (/** @type {any} */ { partition, key, text, header, isolation }) => {
+    return { stream, partition, key, text, header, isolation };
+  };
   const search = (values) => {
     setLive(false);
     visit.change(values);
@@ -61,6 +64,7 @@ export function messages(visit, { may, paused }) {
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all", value: partition }),
     choice("Search", "start", Object.entries(STARTS), start),
     field("Or from offset or time", "at", { value: at, placeholder: "2026-01-31T10:00:00Z", size: 18 }),
+    choice("Transactions", "isolation", Object.entries(ISOLATIONS), isolation),
     submit("Search"),
     liveButton,
   );

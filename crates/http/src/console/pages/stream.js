@@ -4,6 +4,7 @@ import { get, post } from "./api.js";
 import { address, ask, button, dialog, element, field, heading, link, note, paged, row, table, toned } from "./dom.js";
 import { messages } from "./messages.js";
 import { shownState } from "./streams.js";
+import { transactions } from "./transactions.js";
 
 /** @type {import("./dom.js").Column[]} */
 const SETTINGS = [
@@ -28,6 +29,7 @@ export async function stream(visit) {
         changes(visit, name, it),
       ];
     }),
+    transactions(visit, name),
     element("details", {}, element("summary", {}, "Settings"), table("Settings", SETTINGS, first.settings)),
   ];
 }

@@ -20,6 +20,8 @@ fn seen(state: RunState, readonly: bool, high_watermark: u64, log_end: u64) -> S
         led_from: Offset::ZERO,
         leadership: 1,
         high_watermark: offset(high_watermark),
+        decided: liftbridge_commitlog::DecidedEnds::at(offset(high_watermark)),
+        transactional_end: Offset::ZERO,
         log_end: offset(log_end),
         generation: 1,
     }

@@ -39,6 +39,8 @@ fn log(log_start: u64, readable_end: u64, log_end: u64) -> LogBounds {
         log_start: Offset::new(log_start),
         log_end: Offset::new(log_end),
         readable_end: Offset::new(readable_end),
+        newest_end: Offset::new(log_end),
+        high_watermark: Offset::new(readable_end),
         readonly: false,
     }
 }

@@ -36,7 +36,15 @@ impl FileUse {
 struct Finished {
     files: FileReader,
     /// `None` = there was no batch.
-    chunk: Result<Result<Option<Chunk>, BatchError>, ReadError>,
+    chunk: Result<Option<Chunk>, NoChunk>,
+}
+
+#[derive(Debug)]
+enum NoChunk {
+    Read(ReadError),
+    Batch(BatchError),
+    /// It is not known whether the batch at these offsets is committed.
+    Undecided(Range<Offset>),
 }
 
 #[derive(Debug)]
@@ -83,8 +91,11 @@ impl Reader {
         }
         self.files.open = Some(files);
         let error = match chunk {
-            Ok(chunk) => return self.found(chunk?, span),
-            Err(error) => error,
+            Ok(chunk) => return self.found(chunk, span),
+            Err(NoChunk::Batch(error)) => return Err(error.into()),
+            Err(NoChunk::Undecided(offsets)) if offsets.end <= self.view.log_start() => return Ok(Read::Again),
+            Err(NoChunk::Undecided(offsets)) => return Err(self.partition.on_undecided(offsets)),
+            Err(NoChunk::Read(error)) => error,
         };
         if let ReadError::Damaged { offsets, .. } = &error {
             self.archive.damaged_here = offsets.clone();
@@ -95,7 +106,7 @@ impl Reader {
 
     fn begin_reading(&mut self, span: Range<Offset>, form: Form) -> Blocking<Finished> {
         let (view, owner, earlier) = (self.view.clone(), self.owner.clone(), self.files.open.take());
-        let server = Arc::clone(&self.partition.context.server);
+        let (server, isolation) = (Arc::clone(&self.partition.context.server), self.isolation);
         self.partition.blocking(move || {
             // Batches that are read together share one piece of memory, so a single one of them may hold all of it.
             let share = server.read_budget.share(owner.as_ref(), form.read_bytes_target());
@@ -103,9 +114,10 @@ impl Reader {
             let mut files = FileReader::at(&span, form, &view, earlier);
             // The chunk is built here and not where the read is awaited: a client can put that off for as long as it
             // likes.
-            let chunk = files.read(span.end, bytes).map(|batches| {
+            let chunk = files.read(span.end, bytes).map_err(NoChunk::Read).and_then(|batches| {
+                let batches = isolation.screen(&view, batches).map_err(NoChunk::Undecided)?;
                 let share = share.and_then(|share| share.grow_to(form.memory_for(&batches)));
-                chunk_of(&span, form, batches, share)
+                chunk_of(&span, form, batches, share).map_err(NoChunk::Batch)
             });
             Finished { files, chunk }
         })
@@ -163,6 +175,14 @@ impl Partition {
     ) -> Result<T, ReadFailure> {
         let view = view.clone();
         self.blocking(move || look(&view)).await?.map_err(|error| self.on_read_error(error))
+    }
+
+    /// The failure for a batch whose marker may be damaged. The repair of that damage decides it.
+    pub(in crate::read) fn on_undecided(&self, offsets: Range<Offset>) -> ReadFailure {
+        let (stream, partition) = (&self.route().stream, self.route().partition);
+        tracing::error!(%stream, %partition, start = %offsets.start, end = %offsets.end,
+            "damage hides whether these messages are committed: only `read_uncommitted` gets them");
+        if self.is_healing() { ReadFailure::Healing } else { ReadFailure::Damaged(offsets) }
     }
 
     /// Logs the error, and starts a repair if it is damage.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use liftbridge_commitlog::BatchRole;
 use liftbridge_types::Offset;
 
 use super::{AtEnd, Subscription};
@@ -20,10 +21,12 @@ impl Subscription {
         let last = end.previous()?;
         // Usually the last batch is in memory, and has a record at each of its offsets.
         let tail = self.reader.view.read_tail(last, end, 1).unwrap_or_default();
-        if tail.first().map(|batch| batch.header()).is_some_and(|header| {
-            BatchMarks::of(header).are_none()
-                && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
-        }) {
+        if tail.first().filter(|batch| batch.role() == BatchRole::Plain).map(|batch| batch.header()).is_some_and(
+            |header| {
+                BatchMarks::of(header).are_none()
+                    && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
+            },
+        ) {
             return Some(last);
         }
         match tokio::time::timeout(SEARCH_TIME_MAX, self.next_of(Self::deliver, AtEnd::Return)).await {

@@ -1,8 +1,8 @@
 //! Compares a proposal's stamp and message ids with those in the log, before the leader sees the proposal.
 
-use liftbridge_commitlog::AppendError;
-use liftbridge_replication::{Event, Proposal as LeaderProposal, ProposalId, Verdict};
-use liftbridge_types::Offset;
+use liftbridge_commitlog::{AppendError, CommitLog};
+use liftbridge_replication::{Event, Producers, Proposal as LeaderProposal, ProposalId, Verdict};
+use liftbridge_types::{Offset, Sequence};
 
 use super::Cycle;
 use crate::errors::PublishError;
@@ -70,6 +70,7 @@ impl Cycle<'_> {
         let judged = open.producers.load(&open.log, &mut open.damaged).map(|held| {
             held.with(|state| match continues_batch {
                 true => (state.judge_ids(&claim, now, window), false),
+                false if let Some(last) = lacks_beginning(claims, state) => (Verdict::OutOfSequence { last }, false),
                 false => {
                     (state.judge(&claim, now, window), claim.stamp.is_some_and(|it| !state.table.knows(it.producer)))
                 }
@@ -79,6 +80,8 @@ impl Cycle<'_> {
             Ok(judged) => judged,
             Err(error) => return Err(self.on_state_unreadable(&error.into())),
         };
+        let verdict =
+            if is_new_producer { judge_by_transaction(claims, &open.log).unwrap_or(verdict) } else { verdict };
         let (leader, unread) = (&self.replica.leader, open.producers.unread());
         if !unread.is_empty() && !leader.is_lost(unread) {
             // Another replica may be able to read the damaged batches, and will lead then.
@@ -109,7 +112,7 @@ impl Cycle<'_> {
         let (id, ack_policy) = (ProposalId::new(0), proposal.ack_policy);
         self.replica
             .leader
-            .refusal(&LeaderProposal { id, message_count: 1, ack_policy, expected_offset: None })
+            .refusal(&LeaderProposal { id, message_count: 1, ack_policy, expected_offset: None, is_marker: false })
             .is_some()
     }
 
@@ -126,4 +129,22 @@ impl Cycle<'_> {
         self.carry_out();
         None
     }
+}
+
+/// The table may forget a producer in the middle of a transaction. The log still knows where that goes on.
+fn judge_by_transaction(claims: &Claims, log: &CommitLog) -> Option<Verdict> {
+    let stamp = claims.stamp.filter(|_| claims.is_transactional)?;
+    let last = log.transaction_of(stamp.producer.get()).filter(|open| open.epoch == stamp.epoch.get())?.last_sequence;
+    Some(match stamp.sequence.is_after(last) {
+        true if stamp.after == Some(last) => Verdict::Store,
+        true => Verdict::OutOfSequence { last },
+        false => Verdict::Forgotten { last },
+    })
+}
+
+/// Sequences begin anew in each epoch of a transactional producer. If the first batch of an epoch was refused, the
+/// second one must not pass because the epoch before happens to end with the same sequence. Returns that last one.
+fn lacks_beginning(claims: &Claims, state: &Producers) -> Option<Sequence> {
+    let stamp = claims.stamp.filter(|stamp| claims.is_transactional && stamp.after.is_some())?;
+    state.table.newest_of(stamp.producer).filter(|newest| newest.epoch < stamp.epoch).map(|newest| newest.last())
 }

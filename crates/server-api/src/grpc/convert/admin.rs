@@ -110,7 +110,11 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
         damaged_metadata: troubles.damaged_metadata,
         full_disk: troubles.full_disk,
         // Clients print these lines as they are. So earlier clients show a wrong clock and full tables, too.
-        shortages: shortages.chain(troubles.clock_trouble).chain(troubles.full_tables).collect(),
+        shortages: shortages
+            .chain(troubles.clock_trouble)
+            .chain(troubles.full_tables)
+            .chain(troubles.transaction_trouble)
+            .collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),
         replicas: troubles.replicas.into_iter().map(troubled_replica).collect(),

@@ -5,6 +5,7 @@ use liftbridge_proto::api;
 use liftbridge_types::StreamId;
 
 use super::InvalidRequest;
+use super::publish::stamp;
 use super::subscribe::group_reader;
 
 /// Reads a request to set a cursor.
@@ -15,7 +16,17 @@ pub(crate) fn set_cursor(
     let stream = Some(wire.stream_id).filter(|id| *id != 0).map(StreamId::new);
     let member = group_reader(wire.consumer.as_ref())?;
     let name = name(wire.stream, wire.partition, wire.cursor_id)?;
-    Ok(SetCursor { name, position: wire.offset, stream, reset: wire.reset, member, connection_id, owner: None })
+    let producer = stamp(wire.producer)?.map(Into::into);
+    Ok(SetCursor {
+        name,
+        position: wire.offset,
+        stream,
+        reset: wire.reset,
+        member,
+        connection_id,
+        owner: None,
+        producer,
+    })
 }
 
 /// Reads a request to fetch a cursor.

@@ -41,8 +41,9 @@ pub(crate) fn partition(described: PartitionDescription) -> api::PartitionMetada
         leader: described.leader.map(|id| id.as_str().to_owned()).unwrap_or_default(),
         replicas: ids(described.replicas),
         isr: ids(described.isr),
-        high_watermark: last_before(described.high_watermark),
-        newest_offset: last_before(described.log_end),
+        high_watermark: last_before(described.visible_end),
+        newest_offset: last_before(described.newest_end),
+        last_stable_offset: described.decided_end.map_or(0, inclusive),
         paused: described.paused,
         readonly: described.readonly,
         messages_received_timestamps: Some(times(described.messages_received)),
@@ -72,14 +73,15 @@ mod tests {
 
     use super::*;
 
-    fn described(high_watermark: Option<Offset>, log_end: Option<Offset>) -> PartitionDescription {
+    fn described(visible_end: Option<Offset>, newest_end: Option<Offset>) -> PartitionDescription {
         PartitionDescription {
             id: PartitionId::from_wire(1).unwrap(),
             leader: None,
             replicas: Vec::new(),
             isr: Vec::new(),
-            high_watermark,
-            log_end,
+            visible_end,
+            newest_end,
+            decided_end: visible_end,
             paused: false,
             readonly: false,
             messages_received: EventTimes::default(),

@@ -28,7 +28,8 @@ pub(crate) fn publish(wire: PublishRequest) -> Result<(Publish, ReplyTo), (Inval
     };
     let message = message(wire.key, wire.value, wire.headers);
     let publish = Publish::new(wire.stream.into(), wire.partition, message, ack_policy);
-    let publish = Publish { expected_offset: wire.expected_offset, stamp, ..publish };
+    let is_transactional = wire.producer.is_some_and(|it| it.transactional);
+    let publish = Publish { expected_offset: wire.expected_offset, stamp, is_transactional, ..publish };
     Ok((publish, reply_to))
 }
 
@@ -41,6 +42,7 @@ pub(crate) fn atomic_batch(wire: v1::PublishBatchRequest) -> Result<Publish, Inv
     Ok(Publish {
         expected_offset: wire.expected_offset.map_or(-1, |offset| offset.try_into().unwrap_or(i64::MAX)),
         stamp: stamp(wire.producer)?,
+        is_transactional: wire.producer.is_some_and(|it| it.transactional),
         rest: Some(messages.collect()),
         ..Publish::new(wire.stream.into(), wire.partition, first, ack_policy)
     })

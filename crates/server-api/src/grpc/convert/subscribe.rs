@@ -1,6 +1,6 @@
 //! Converts requests to subscribe.
 
-use liftbridge_broker::{GroupReader, StartPosition, StopPosition, Subscribe};
+use liftbridge_broker::{GroupReader, Isolation, StartPosition, StopPosition, Subscribe};
 use liftbridge_proto::api::{self, SubscribeRequest};
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Timestamp};
 
@@ -25,12 +25,21 @@ pub(crate) fn subscribe(wire: SubscribeRequest) -> Result<Subscribe, InvalidRequ
         group: group_reader(wire.consumer.as_ref())?,
         start: start(&wire)?,
         stop: stop(&wire)?,
+        isolation: isolation(wire.isolation)?,
         stream: wire.stream,
         partition: wire.partition,
         reverse: wire.reverse,
         resume: wire.resume,
         read_isr_replica: wire.read_isr_replica,
     })
+}
+
+fn isolation(number: i32) -> Result<Isolation, InvalidRequest> {
+    match api::Isolation::try_from(number) {
+        Ok(api::Isolation::ReadCommitted) => Ok(Isolation::ReadCommitted),
+        Ok(api::Isolation::ReadUncommitted) => Ok(Isolation::ReadUncommitted),
+        Err(_) => Err(InvalidRequest::Isolation { number }),
+    }
 }
 
 fn start(wire: &SubscribeRequest) -> Result<StartPosition, InvalidRequest> {

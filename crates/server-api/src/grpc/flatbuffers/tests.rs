@@ -186,9 +186,11 @@ proptest! {
     fn a_published_message_is_the_same_in_both_formats(
         key: Vec<u8>, value: Vec<u8>, stream: String, partition: i32, ack_inbox: String, correlation_id: String,
         ack_policy: i32, expected_offset: i64, headers in prop::collection::hash_map(".{0,3}", any::<Vec<u8>>(), 0..5),
-        stamp: Option<(u64, u32, u32, Option<u32>, bool)>,
+        stamp: Option<(u64, u32, u32, Option<u32>, bool, bool)>,
     ) {
-        let producer = stamp.map(|(id, epoch, sequence, after, first)| api::ProducerStamp { id, epoch, sequence, after, first });
+        let producer = stamp.map(|(id, epoch, sequence, after, first, transactional)| {
+            api::ProducerStamp { id, epoch, sequence, after, first, transactional }
+        });
         let headers = headers.into_iter().map(|(name, value)| (name, value.into())).collect();
         let (key, value) = (key.into(), value.into());
         let request = api::PublishRequest {

@@ -151,13 +151,14 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             // Do not even repeat the correlation id, because it is too long.
             return refuse(Code::InvalidArgument, status::invalid_async(&error), CorrelationId::new());
         }
+        let is_transactional = stamp.is_some_and(|it| it.transactional);
         let checked = convert::ack_policy(ack_policy).and_then(|policy| Ok((policy, convert::stamp(stamp)?)));
         let (ack_policy, stamp) = match checked {
             Ok(checked) => checked,
             Err(error) => return refuse(Code::InvalidArgument, status::invalid_async(&error), correlation_id),
         };
         let publish = Publish::new(stream, partition, message, ack_policy);
-        let publish = Publish { compression: self.compression, expected_offset, stamp, ..publish };
+        let publish = Publish { compression: self.compression, expected_offset, stamp, is_transactional, ..publish };
         match self.pass.admit(publish) {
             Ok(publish) => {
                 self.delay = self.pass.spend(publish.request().message.payload_bytes());

@@ -59,6 +59,7 @@ const STAMP_ID: u64 = 1;
 const STAMP_EPOCH: u64 = 2;
 const STAMP_SEQUENCE: u64 = 3;
 const STAMP_AFTER: u64 = 4;
+const STAMP_TRANSACTIONAL: u64 = 5;
 const STAMP_FIRST: u64 = 6;
 
 const HEADER_NAME: u64 = 1;
@@ -171,6 +172,7 @@ fn read_stamp(bytes: &[u8], content: Range<usize>, stamp: &mut ProducerStamp) ->
             STAMP_EPOCH => stamp.epoch = as_i32(cursor.number(field, wire_type)?).cast_unsigned(),
             STAMP_SEQUENCE => stamp.sequence = as_i32(cursor.number(field, wire_type)?).cast_unsigned(),
             STAMP_AFTER => stamp.after = Some(as_i32(cursor.number(field, wire_type)?).cast_unsigned()),
+            STAMP_TRANSACTIONAL => stamp.transactional = cursor.number(field, wire_type)? != 0,
             STAMP_FIRST => stamp.first = cursor.number(field, wire_type)? != 0,
             _ => cursor.skip(field, wire_type, DEPTH_MAX - 1)?,
         }

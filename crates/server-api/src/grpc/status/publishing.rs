@@ -5,6 +5,7 @@ use liftbridge_gate::Refusal;
 use liftbridge_proto::api::publish_async_error::Code as AsyncCode;
 use liftbridge_proto::api::{PublishAsyncError, ack};
 use liftbridge_proto::{IN_DOUBT, LAST_SEQUENCE, MAY_BE_STORED, NOT_STORED, NOT_STORED_REFUSED, NOT_STORED_YET};
+use liftbridge_transactions::TransactionError;
 use liftbridge_types::Sequence;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -63,6 +64,7 @@ pub(crate) fn publish_async(error: &PublishError) -> PublishAsyncError {
         // For this call, an empty name is the name of a stream that does not exist.
         (PublishError::NoStream, _) => return publish_async(&PublishError::StreamNotFound { stream: String::new() }),
         (PublishError::UnknownProducer, _) => AsyncCode::UnknownProducer,
+        (PublishError::Transaction(TransactionError::Over), _) => AsyncCode::TransactionOver,
         (_, ErrorKind::NotFound) => AsyncCode::NotFound,
         (_, ErrorKind::Denied) => AsyncCode::PermissionDenied,
         (_, ErrorKind::Readonly) => AsyncCode::Readonly,
@@ -98,7 +100,9 @@ pub(crate) fn duplicate(acked: &Acked) -> Option<PublishAsyncError> {
 
 /// The error of a message that was refused for its stamp. `None` for other refusals.
 pub(crate) fn of_stamp(error: &PublishError) -> Option<PublishAsyncError> {
-    matches!(error.class().kind, ErrorKind::OutOfSequence | ErrorKind::Fenced).then(|| publish_async(error))
+    let is_over = *error == PublishError::Transaction(TransactionError::Over);
+    (is_over || matches!(error.class().kind, ErrorKind::OutOfSequence | ErrorKind::Fenced))
+        .then(|| publish_async(error))
 }
 
 /// The error code in the ack, for calls that report this refusal with an ack. `None` = only a status reports it.

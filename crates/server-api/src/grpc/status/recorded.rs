@@ -4,6 +4,7 @@ use liftbridge_broker::testing::{assert_recorded, metadata_errors, publish_error
 use liftbridge_broker::*;
 use liftbridge_commitlog::InvalidMasterKey;
 use liftbridge_proto::api::PublishAsyncError;
+use liftbridge_transactions::TransactionError;
 use liftbridge_types::{BrokerId, ConsumerId, GroupEpoch, GroupId, Offset, PartitionId};
 use tonic::Status;
 
@@ -49,7 +50,7 @@ const NO_KEY: InvalidMasterKey = InvalidMasterKey::Size { bytes: 0 };
 
 #[test]
 fn each_refusal_of_a_message_keeps_its_answers() {
-    let lines = publish_errors().into_iter().flat_map(|error| {
+    let lines = publish_errors().into_iter().chain(TransactionError::ALL.map(Into::into)).flat_map(|error| {
         let pipelined = status::publish_async(&error);
         let PublishAsyncError { message, last_sequence, reason, in_doubt, .. } = &pipelined;
         let beside_status = format!("{:?} {}", status::nack(&error), status::of_stamp(&error).is_some());
@@ -103,7 +104,8 @@ fn each_refusal_of_a_change_of_streams_keeps_its_status() {
         use TrimError as E;
         let early = E::NotCommitted { start: Offset::new(9), high_watermark: Offset::new(8) };
         let elsewhere = E::NotLeader { leader: server(), address: None };
-        vec![E::Reserved, E::NotFound, E::NoLeader, elsewhere, early, E::Lookup(SubscribeError::Paused)]
+        let open = E::NotDecided { decided_end: Offset::new(8), name: Some(text()) };
+        vec![E::Reserved, E::NotFound, E::NoLeader, elsewhere, early, open, E::Lookup(SubscribeError::Paused)]
     };
     lines.add_change("TrimPartition", status::trim_partition, TrimError::Metadata, trim);
     assert_recorded("tests/refusals/streams.txt", lines.0);
@@ -142,6 +144,7 @@ fn each_refusal_of_an_operator_keeps_its_status() {
     let producers =
         [DescribeProducersError::NotFound, DescribeProducersError::NotLeader, DescribeProducersError::Paused];
     lines.add("DescribeProducers", status::of, producers);
+    lines.add("Transactions", status::of, TransactionError::ALL);
     assert_recorded("tests/refusals/operating.txt", lines.0);
 }
 

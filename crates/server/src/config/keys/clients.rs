@@ -127,6 +127,13 @@ pub(super) const KEYS: &[Key] = &[
          the same value.",
     ),
     works(
+        "transactions.timeout.max",
+        Kind::Duration,
+        "15m",
+        "Longest time-out that a transactional producer may choose, at least 1m. An open transaction can hold readers \
+         back for this long. Give all servers the same value.",
+    ),
+    works(
         "metrics.streams",
         Kind::OneOf(&["auto", "all", "none"]),
         "auto",

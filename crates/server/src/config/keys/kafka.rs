@@ -52,6 +52,18 @@ pub(super) const KEYS: &[Key] = &[
         "Shortest `session.timeout.ms` that a member may choose.",
     ),
     works(
+        "kafka.groups.consumer.session.timeout",
+        Kind::Duration,
+        "45s",
+        "How long a silent member with `group.protocol=consumer` keeps its partitions, at least 1s.",
+    ),
+    works(
+        "kafka.groups.consumer.heartbeat.interval",
+        Kind::Duration,
+        "5s",
+        "How often such a member sends a heartbeat: at least 50ms, and at most half of the session.",
+    ),
+    works(
         "kafka.groups.offsets.retention",
         Kind::Duration,
         "168h",

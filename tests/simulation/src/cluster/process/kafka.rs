@@ -9,7 +9,7 @@ use liftbridge_types::{AckPolicy, Offset};
 use super::Client;
 use crate::cluster::medium::Stored;
 use crate::cluster::parcel::Parcel;
-use crate::cluster::words::{Read, ReadWay, Said, Target, key_of};
+use crate::cluster::words::{Read, ReadWay, Said, Target, is_output, key_of};
 
 /// Later versions name topics by their ids, and several groups in one request.
 const FETCH_VERSION: i16 = 11;
@@ -39,7 +39,8 @@ impl Client {
         let batch = writer.finish(0, -1, KafkaHead { last_offset_delta: parcel.count() - 1, ..KafkaHead::default() });
         let (index, records) = (target.key.partition.to_wire(), Records::Batches(vec![batch]));
         let partition_data = vec![produce::PartitionProduceData { index, records }];
-        let topic_data = vec![produce::TopicProduceData { name: target.name.to_string(), partition_data }];
+        let topic_data =
+            vec![produce::TopicProduceData { name: target.name.to_string(), partition_data, ..Default::default() }];
         let acks = if parcel.ack_policy == AckPolicy::All { -1 } else { 1 };
         let asked = produce::Request { transactional_id: None, acks, timeout_ms: 5000, topic_data };
         self.has(&target).then_some(())?;
@@ -62,7 +63,14 @@ impl Client {
             ..Default::default()
         }];
         let topics = vec![fetch::FetchTopic { topic: target.name.to_string(), partitions, ..Default::default() }];
-        let asked = fetch::Request { max_wait_ms: 300, min_bytes: bytes_max / 2, topics, ..Default::default() };
+        let isolation_level = is_output(target.name.as_str()).into();
+        let asked = fetch::Request {
+            isolation_level,
+            max_wait_ms: 300,
+            min_bytes: bytes_max / 2,
+            topics,
+            ..Default::default()
+        };
         self.has(&target).then_some(())?;
         let mut response = self.call(FETCH_VERSION, &asked).await.filter(|_| self.has(&target))?;
         let answer = response.responses.pop()?.partitions.pop()?;
@@ -79,7 +87,10 @@ impl Client {
             let unpacked = batch.records(usize::MAX).expect("a fetched batch can be unpacked");
             let visited = unpacked.visit(|_, record| {
                 let offset = Offset::new(base.cast_unsigned()).plus(record.offset_delta.into());
-                records.extend((offset >= from).then(|| (offset, record.value.unwrap_or_default().to_vec())));
+                records.extend(
+                    (offset >= from && !batch.head().is_control)
+                        .then(|| (offset, record.value.unwrap_or_default().to_vec())),
+                );
                 Ok(())
             });
             visited.expect("fetched records are valid");

@@ -14,7 +14,7 @@ impl Client {
     pub(in crate::cluster) async fn publish(self, target: Target, parcels: Vec<(u64, Parcel)>) {
         let mut publisher = Publisher::new(self.broker.clone());
         for (request, parcel) in parcels {
-            let batch = encoded(&parcel);
+            let batch = encoded(&parcel, false);
             if (batch.is_some() || parcel.encoding == Encoding::Kafka)
                 && let Some(waiting) = publisher.hand_over()
             {
@@ -80,7 +80,7 @@ fn messages_of(parcel: &Parcel) -> impl Iterator<Item = Message> {
     })
 }
 
-fn request_of(target: &Target, parcel: &Parcel) -> Publish {
+pub(super) fn request_of(target: &Target, parcel: &Parcel) -> Publish {
     let mut messages = messages_of(parcel);
     let first = messages.next().expect("a parcel has a message");
     Publish {
@@ -92,7 +92,7 @@ fn request_of(target: &Target, parcel: &Parcel) -> Publish {
 }
 
 /// The parcel as a batch, if its client encodes it. The header of a batch cannot name the message before it.
-fn encoded(parcel: &Parcel) -> Option<Vec<u8>> {
+pub(super) fn encoded(parcel: &Parcel, is_transactional: bool) -> Option<Vec<u8>> {
     let fits = parcel.stamp.is_none_or(|stamp| stamp == Stamp::new(stamp.producer, stamp.epoch, stamp.sequence));
     let (Encoding::Batch(compression), true) = (parcel.encoding, fits) else { return None };
     let mut builder = BatchBuilder::new();
@@ -101,5 +101,6 @@ fn encoded(parcel: &Parcel) -> Option<Vec<u8>> {
         builder.push(key.as_deref(), &value, &headers).expect("it is small");
     }
     builder.stamp_with(parcel.stamp.map(Into::into));
+    builder.set_transactional(is_transactional);
     Some(builder.encode().expect("it has a message").to_vec())
 }

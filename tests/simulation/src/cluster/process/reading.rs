@@ -26,7 +26,14 @@ impl Client {
     pub(in crate::cluster) async fn fetch(self, target: Target, from: Offset) {
         let Target { name: stream, key } = target;
         let (start, goal) = (start_at(from), FetchGoal::Records);
-        let fetch = Fetch { stream, stream_id: key.stream, partition: key.partition, start, goal };
+        let fetch = Fetch {
+            stream,
+            stream_id: key.stream,
+            partition: key.partition,
+            start,
+            goal,
+            isolation: liftbridge_broker::Isolation::default(),
+        };
         if let Ok(fetched) = self.broker.reading().fetch(self.admit(fetch)).await {
             let records = plain(&fetched.records);
             self.say(Said::Read(Read { way: ReadWay::Fetch, partition: key, from, records, end: None }));
@@ -87,6 +94,7 @@ impl Client {
             resume: false,
             read_isr_replica: group.is_none(),
             group,
+            isolation: liftbridge_broker::Isolation::default(),
         };
         self.has(target).then_some(())?;
         self.broker.reading().subscribe(self.admit(subscribe)).await.ok().filter(|_| self.has(target))

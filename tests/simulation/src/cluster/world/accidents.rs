@@ -280,6 +280,7 @@ impl World {
         let flipped = rot::flip_in_log(volume, &*storage, path, replica.high_watermark(), &mut self.dice);
         if let Some(offsets) = &flipped {
             self.rotten = Some(number);
+            self.transacting.rotted.push((number, key));
             self.producers.rotted.insert((number, key, offsets.start));
         }
         format!("{flipped:?} of {key} on server {number}")

@@ -77,7 +77,16 @@ async fn set(client: &Client, keeper: Keeper, target: &Target, position: i64) ->
         return client.commit_offset(NAME, target, position).await;
     }
     let (name, stream) = (name_of(target), Some(target.key.stream));
-    let set = SetCursor { name, position, stream, reset: false, member: None, connection_id: None, owner: None };
+    let set = SetCursor {
+        name,
+        position,
+        stream,
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+        producer: None,
+    };
     client.broker.cursors().set_cursor(client.admit(set)).await.ok()
 }
 

@@ -121,7 +121,7 @@ impl World {
     }
 
     pub(super) fn pause_stream(&mut self) -> Step {
-        let name = StreamName::new(&self.some_name()).expect("a legal name");
+        let name = self.some_stream();
         let (resume_all, at) = (Some(self.dice.percent(50)), self.servers[&1].wall(self.now));
         self.ask(Command::PauseStream(PauseStream { name, partitions: Vec::new(), resume_all, at }), None)
     }
@@ -147,7 +147,7 @@ impl World {
         let (name, readonly) = match readonly {
             Some(name) => (name, false),
             None if self.healing => return Ok(self.idle("nothing to act on")),
-            None => (StreamName::new(&self.some_name()).expect("a legal name"), true),
+            None => (self.some_stream(), true),
         };
         let at = self.servers[&1].wall(self.now);
         self.ask(Command::SetReadonly(SetReadonly { name, partitions: Vec::new(), readonly, at }), None)
@@ -173,19 +173,20 @@ impl World {
         Ok(told + &*self.ask(Command::MoveLeader(MoveLeader { partition, epoch, to, leaves: false }), None)?)
     }
 
-    /// Asks a leader to remove the beginning of its partition, up to its high watermark at most.
+    /// Asks a leader to remove the beginning of its partition, up to its decided end at most.
     pub(super) fn trim(&mut self) -> Step {
-        let leads = |replica: &Replica| replica.leadership().is_some() && replica.is_for_clients();
+        let leads =
+            |replica: &Replica| replica.leadership().is_some() && (replica.is_for_clients() || replica.is_output());
         let Some((number, key)) = self.some_replica(leads) else {
             return Ok(self.idle(NO_LEADER));
         };
-        let high_watermark = self.replica(number, key).map(Replica::high_watermark).unwrap_or_default();
+        let end = self.replica(number, key).map(|it| it.sight.decided.decided_end).unwrap_or_default();
         let Some(state) = self.furthest_state() else { return Ok(self.idle("nothing to act on")) };
         let Some(stream) = state.streams().iter().find(|stream| stream.id == key.stream) else {
             return Ok(self.idle("nothing to act on"));
         };
         let partition = PartitionName { stream: stream.name.clone(), stream_id: key.stream, partition: key.partition };
-        let start = Offset::new(self.dice.below(high_watermark.get() + 1));
+        let start = Offset::new(self.dice.below(end.get() + 1));
         let trimmed = self.trimmed.entry(key).or_default();
         *trimmed = start.max(*trimmed);
         self.ask(Command::TrimPartition(TrimPartition { partition, start }), None)

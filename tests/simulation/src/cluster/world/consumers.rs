@@ -15,7 +15,7 @@ use super::{Step, World};
 use crate::cluster::consumer::{Consumer, GroupAnswer, GroupCall, Membership, Reading};
 use crate::cluster::process::Client;
 use crate::cluster::settings::GROUP_TIMEOUTS;
-use crate::cluster::words::{is_internal, server};
+use crate::cluster::words::{is_reserved, server};
 
 /// The numbers of groups and of consumers in each. They are low, so that members compete.
 const GROUPS: u64 = 2;
@@ -102,7 +102,7 @@ impl World {
 
     fn join_group(&mut self, consumer: &mut Consumer) -> Result<(), String> {
         let (Some(state), Some(number)) = (self.state_of_any_server(), self.some_serving()) else { return Ok(()) };
-        let streams = state.streams().iter().map(|stream| stream.name.to_string()).filter(|name| !is_internal(name));
+        let streams = state.streams().iter().map(|stream| stream.name.to_string()).filter(|name| !is_reserved(name));
         let (group, replaces) = (consumer.group.clone(), self.dice.percent(50));
         let join = JoinGroup { group, consumer: consumer.id.clone(), streams: streams.collect(), replaces };
         consumer.call = Some(self.call_about_group(number, PATIENCE, |client| async move {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::World;
 use crate::cluster::excuse::Excuse;
-use crate::cluster::words::PartitionKey;
+use crate::cluster::words::{PartitionKey, TRANSACTIONS};
 use crate::summary::{ACKED, IDLE, STEPS, Summary};
 
 impl World {
@@ -30,9 +30,10 @@ impl World {
         self.excuses(Excuse::GivenUp, self.given_up.contains(&partition))
     }
 
-    /// Whether a partition of the servers' own streams was given up.
+    /// Whether a partition of the servers' own streams was given up, other than a coordinator's.
     pub(super) fn has_given_up_positions(&self) -> bool {
-        self.excuses(Excuse::GivenUp, self.given_up.iter().any(|key| self.internal.contains(&key.stream)))
+        let mut streams = self.given_up.iter().map(|key| self.stream_of(*key));
+        self.excuses(Excuse::GivenUp, streams.any(|name| name.starts_with("__") && name != TRANSACTIONS))
     }
 
     pub(super) fn is_rotten(&self, server: u64) -> bool {

@@ -66,7 +66,7 @@ impl World {
             let enough = numbered.filter(|(_, partition)| partition.replicas.len() >= REPLICAS_MIN);
             keys.extend(enough.map(|(id, _)| PartitionKey { stream: stream.id, partition: id }));
         }
-        keys.retain(|key| !self.internal.contains(&key.stream) && !self.is_given_up(*key));
+        keys.retain(|key| !self.reserved.contains(&key.stream) && !self.is_given_up(*key));
         keys
     }
 

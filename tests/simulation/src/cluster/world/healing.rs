@@ -18,6 +18,8 @@ const PUBLISHING: Duration = Duration::from_secs(2);
 const HEALING_MAX: Duration = Duration::from_secs(180);
 /// While clients go on, they send a request in one of this many steps.
 const BEATS_PER_REQUEST: u64 = 5;
+/// How long transactional producers go on after the other clients.
+const TRANSACTING: Duration = Duration::from_millis(30);
 /// How long consumers are disturbed, and in one of how many steps.
 const DISTURBING: Duration = Duration::from_secs(10);
 const BEATS_PER_DISTURBANCE: u64 = 60;
@@ -27,6 +29,7 @@ impl World {
     pub(in crate::cluster) fn heal(&mut self) -> Result<(), String> {
         self.trace.tell(format!("{:?} everything is mended", self.now));
         (self.healing, self.mended_at) = (true, self.now);
+        self.transacting.busy_until = self.now;
         self.network.mend();
         self.network.weather = Weather::FAIR;
         for server in self.servers.values_mut() {
@@ -48,6 +51,10 @@ impl World {
         if self.try_set_back()? {
             self.become_well()?;
         }
+        if self.transacting.is_on() {
+            self.end_transacting()?;
+            self.become_well()?;
+        }
         self.check_upgraded()?;
         self.check_end()
     }
@@ -55,7 +62,7 @@ impl World {
     /// Something that may help a cluster in which no partition for clients has a leader.
     pub(super) fn roll_remedy(&mut self) -> Accident {
         let has = |which: fn(&Server) -> bool| self.servers.values().any(which);
-        let has_streams = self.names.keys().any(|id| !self.internal.contains(id) && !self.deleted.contains(id));
+        let has_streams = self.names.keys().any(|id| !self.reserved.contains(id) && !self.deleted.contains(id));
         let is_paused = |state: ClusterState| state.streams().iter().any(|it| it.partitions.iter().any(|it| it.paused));
         let remedies = [
             (Accident::Start, has(|server| server.process.as_ref().is_none_or(Process::is_lame))),
@@ -89,6 +96,7 @@ impl World {
 
     /// Now and then lets a client publish, read, or use a bookmark.
     pub(super) fn keep_clients_busy(&mut self) -> Result<(), String> {
+        self.transacting.busy_until = self.now + TRANSACTING;
         match self.dice.below(BEATS_PER_REQUEST * 4) {
             0 | 1 => self.publish().map(drop),
             2 => self.read().map(drop),
@@ -120,7 +128,7 @@ impl World {
     }
 
     /// Restarts servers that are down or have failed, and opens partitions that are paused or read-only.
-    fn keep_running(&mut self) -> Result<(), String> {
+    pub(super) fn keep_running(&mut self) -> Result<(), String> {
         if self.dice.percent(5) {
             self.resume_stream()?;
             self.set_readonly()?;
@@ -242,6 +250,7 @@ impl World {
                 }
             }
         }
+        self.check_transactions_whole()?;
         self.check_history()
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::checkers::{Contents, Offsets, check_vouched, members};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
-use crate::cluster::words::{ACTIVITY, CURSORS, Leadership, PartitionKey, Said, is_internal};
+use crate::cluster::words::{ACTIVITY, CURSORS, Leadership, PartitionKey, Said, TRANSACTIONS, is_output, is_reserved};
 use crate::read_back::{ReadBack, read};
 
 impl World {
@@ -19,6 +19,9 @@ impl World {
         match said {
             Said::Packet { .. } | Said::Ended { .. } => Ok(()),
             Said::Answered { request, origin, receipt } => self.on_answered(request, origin, &receipt),
+            Said::Acted { request, acted } => self.on_acted(request, acted),
+            Said::Position { least, found } => self.on_position(least, found),
+            Said::Read(read) if is_output(self.stream_of(read.partition)) => self.on_output_read(&read),
             Said::Read(read) => self.on_read(&read),
             Said::OutOfRange { partition, offset } => self.on_out_of_range(partition, offset),
             Said::Coordinator(coordinator) => {
@@ -50,7 +53,7 @@ impl World {
             Said::Cut { partition, log } => {
                 self.trace.tell(format!("{:?} server {number} cuts {log:?} off {partition}", self.now));
                 self.suspect(number, partition);
-                Ok(())
+                self.check_output(number, partition)
             }
             Said::LetGo { partition, offsets, may_be_reset } => {
                 if self.servers[&number].is_short.get() {
@@ -95,9 +98,16 @@ impl World {
     }
 
     fn on_committed(&mut self, number: u64, partition: PartitionKey, end: Offset) -> Result<(), String> {
+        let is_news = end > self.rules.watermarks.highest(partition);
         let before = self.rules.watermarks.on_shown(number, partition, end)?;
+        if before == Offset::ZERO {
+            self.rules.decided_ends.on_opened(number, partition);
+        }
         self.note_log_start(number, partition);
-        let Some(found) = self.stored(number, partition, before..end)? else { return Ok(()) };
+        let Some(found) = self.stored(number, partition, before..end)? else {
+            self.unseen.extend(is_news.then_some(partition));
+            return Ok(());
+        };
         if self.is_given_up(partition) {
             return Ok(());
         }
@@ -109,12 +119,14 @@ impl World {
                     self.rules.activity.on_published(&seen.value)?;
                 }
                 Some(CURSORS) => self.on_cursor_stored(&seen)?,
+                Some(TRANSACTIONS) => self.on_name_stored(partition, &seen)?,
+                Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 _ => {}
             }
             self.note_age(partition, &seen);
             self.note_committed(partition, &seen);
         }
-        Ok(())
+        if is_output(self.stream_of(partition)) { self.on_output_committed(number, partition, before) } else { Ok(()) }
     }
 
     fn on_leads(&mut self, number: u64, partition: PartitionKey, leadership: Leadership) -> Result<(), String> {
@@ -135,8 +147,8 @@ impl World {
             self.namesakes.insert(stream.id);
         }
         self.names.insert(stream.id, stream.name.clone());
-        if is_internal(stream.name.as_str()) {
-            self.internal.insert(stream.id);
+        if is_reserved(stream.name.as_str()) {
+            self.reserved.insert(stream.id);
         } else if stream.overrides.retention_max_age.is_some() {
             self.aging.insert(stream.id);
         }
@@ -152,8 +164,9 @@ impl World {
         partition: PartitionKey,
         before: Option<LeaderEpoch>,
     ) -> Result<(), String> {
+        self.check_output(number, partition)?;
         // The servers' own streams may have the same value more than once.
-        if self.internal.contains(&partition.stream) || self.is_given_up(partition) {
+        if self.reserved.contains(&partition.stream) || self.is_given_up(partition) {
             return Ok(());
         }
         let Some(contents) = self.contents(number, partition)? else { return Ok(()) };

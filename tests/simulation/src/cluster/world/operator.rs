@@ -8,6 +8,7 @@ use liftbridge_metadata_raft::{
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, StreamSetting};
 
 use super::{Step, World};
+use crate::cluster::words::{COMPACTED_OUTPUT, OUTPUT};
 
 impl World {
     /// Moves the replicas of a partition, of a stream or of one server, or balances them over all servers.
@@ -102,7 +103,10 @@ impl World {
         Ok(())
     }
 
-    fn some_stream(&mut self) -> StreamName {
+    pub(super) fn some_stream(&mut self) -> StreamName {
+        if self.transacting.is_on() && self.dice.percent(30) {
+            return StreamName::new([OUTPUT, COMPACTED_OUTPUT][self.dice.index(2)]).expect("a legal name");
+        }
         StreamName::new(&self.some_name()).expect("a legal name")
     }
 }

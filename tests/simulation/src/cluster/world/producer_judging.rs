@@ -114,7 +114,7 @@ impl World {
 
     /// Notes a record that a server shows as committed.
     pub(super) fn note_committed(&mut self, partition: PartitionKey, seen: &Seen) {
-        if !self.internal.contains(&partition.stream) {
+        if !self.reserved.contains(&partition.stream) {
             self.rules.history.on_committed(partition, seen.offset, self.rules.sent.record(seen));
         }
     }
@@ -134,7 +134,7 @@ impl World {
 
     /// Checks the messages of a replica, also the uncommitted and the removed ones, and its table.
     pub(super) fn check_producers(&mut self, number: u64, partition: PartitionKey) -> Result<(), String> {
-        let is_wanted = self.repeating().is_on() && !self.internal.contains(&partition.stream);
+        let is_wanted = self.repeating().is_on() && !self.reserved.contains(&partition.stream);
         if !is_wanted || !self.servers[&number].is_moving() || self.is_given_up(partition) {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use liftbridge_types::Offset;
 use super::{Step, World};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::replica::Replica;
-use crate::cluster::words::{PartitionKey, Read, ReadWay};
+use crate::cluster::words::{PartitionKey, Read, ReadWay, is_output};
 
 /// The most bytes that a client of Kafka's asks for.
 const KAFKA_BYTES_MAX: u64 = 3000;
@@ -15,9 +15,12 @@ const KAFKA_BYTES_MAX: u64 = 3000;
 impl World {
     /// A client reads committed records.
     pub(super) fn read(&mut self) -> Step {
+        self.read_one_of(Replica::is_for_clients)
+    }
+
+    pub(super) fn read_one_of(&mut self, which: fn(&Replica) -> bool) -> Step {
         let way = [ReadWay::Fetch, ReadWay::Subscription, ReadWay::Kafka, ReadWay::Log][self.dice.index(4)];
-        let is_wanted =
-            |it: &Replica| it.is_readable() && it.is_for_clients() && (way != ReadWay::Kafka || it.sight.leads);
+        let is_wanted = |it: &Replica| it.is_readable() && which(it) && (way != ReadWay::Kafka || it.sight.leads);
         let Some((number, key)) = self.some_replica(is_wanted) else { return Ok(self.idle("no readable replica")) };
         let replica = self.replica(number, key).expect("it was chosen just now");
         let (target, start, end) = (replica.target(), replica.log_start.unwrap_or_default(), replica.high_watermark());
@@ -32,6 +35,7 @@ impl World {
                 self.serve(entry, |client| client.fetch(target, from))?;
             }
             ReadWay::Kafka => self.serve(number, |client| client.fetch_by_kafka(target, from, bytes_max).map(drop))?,
+            ReadWay::Log if is_output(target.name.as_str()) => self.check_output(number, key)?,
             ReadWay::Log => self.read_log(number, key, from.min(end), end)?,
             _ => self.serve(number, |client| client.listen(target, from))?,
         }
@@ -101,7 +105,7 @@ impl World {
     }
 
     /// The offset before which some server has removed the messages of a partition, or was asked to.
-    fn removed_to(&self, partition: PartitionKey) -> Offset {
+    pub(super) fn removed_to(&self, partition: PartitionKey) -> Offset {
         let starts = self.servers.keys().filter_map(|number| self.replica(*number, partition)?.log_start);
         let noted = [&self.log_starts, &self.trimmed].into_iter().filter_map(|it| it.get(&partition).copied());
         starts.chain(noted).max().unwrap_or_default()

@@ -28,8 +28,16 @@ fn generated(bytes: &[u8]) -> Option<PublishMessage> {
 fn requests() -> impl Strategy<Value = api::PublishRequest> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from);
     let headers = proptest::collection::hash_map("[a-z]{0,3}", bytes(), 0..4);
-    let stamp = any::<(u64, u32, u32, Option<u32>, bool)>()
-        .prop_map(|(id, epoch, sequence, after, first)| api::ProducerStamp { id, epoch, sequence, after, first });
+    let stamp = any::<(u64, u32, u32, Option<u32>, bool, bool)>().prop_map(
+        |(id, epoch, sequence, after, first, transactional)| api::ProducerStamp {
+            id,
+            epoch,
+            sequence,
+            after,
+            first,
+            transactional,
+        },
+    );
     let numbers = (any::<i32>(), any::<i64>(), proptest::option::of(stamp));
     (bytes(), bytes(), ".{0,9}", any::<i32>(), headers, ".{0,5}", ".{0,50}", numbers).prop_map(
         |(

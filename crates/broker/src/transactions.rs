@@ -1,0 +1,96 @@
+//! Transactions on this server: the way of each request to its coordinator, the coordinator's two phases, and what the
+//! leaders of partitions do for it. `publish/joining` has the first write to a partition.
+
+mod coordinating;
+mod markers;
+mod metrics;
+mod participating;
+mod watch;
+
+use std::sync::Arc;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{Stream, TRANSACTIONS_LEVEL};
+use liftbridge_transactions::{
+    ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Name, OpenName, Producer, Serial, TransactionError,
+    partition_of_id, partition_of_name,
+};
+use liftbridge_types::{PartitionId, SyncPolicy};
+
+use crate::broker::TransactionCalls;
+use crate::own_streams::make_own_stream;
+use crate::streams::{TRANSACTIONS, definition_of};
+
+pub(crate) use watch::watch_transactions;
+
+/// Any server answers these calls. Each returns a [`TransactionError`] if it fails.
+impl TransactionCalls<'_> {
+    /// Whether all servers of the cluster know transactions.
+    pub fn are_on(self) -> bool {
+        self.broker.check_level(TRANSACTIONS_LEVEL).is_ok()
+    }
+
+    /// The stream `__transactions`, if it exists. The leaders of its partitions are the coordinators.
+    pub fn stream(self) -> Option<Arc<Stream>> {
+        self.broker.agreed(TRANSACTIONS.name).filter(|_| self.broker.is_servers_stream(TRANSACTIONS.name))
+    }
+
+    /// The same. Creates it when the first producer needs it.
+    pub async fn make_stream(self) -> Result<Arc<Stream>, TransactionError> {
+        self.are_on().then_some(()).ok_or(TransactionError::LevelNotReached)?;
+        let mut definition = definition_of(TRANSACTIONS, self.node.replicas.clock.now());
+        // A decision that a power cut takes back would tear its transaction.
+        definition.overrides.sync = Some(SyncPolicy::Commit);
+        make_own_stream(self.node, definition).await.map_err(|_| TransactionError::Unavailable)?;
+        let is_taken = !self.broker.is_servers_stream(TRANSACTIONS.name);
+        self.stream().ok_or(if is_taken { TransactionError::StreamTaken } else { TransactionError::Unavailable })
+    }
+
+    /// The partitions of that stream that this server leads.
+    pub fn coordinated(self) -> Vec<PartitionId> {
+        let Some(stream) = self.stream() else { return Vec::new() };
+        let led = stream.numbered_partitions().filter(|(_, it)| it.leader.as_ref() == Some(self.broker.id()));
+        led.map(|(partition, _)| partition).collect()
+    }
+
+    /// Gives a name to a process. Aborts the open transaction of the process before.
+    pub async fn open(self, request: Authorized<OpenName>) -> Result<Producer, TransactionError> {
+        let (client, request) = request.into_parts();
+        self.make_stream().await?;
+        self.node.ask_coordinator(partition_of_name(&request.name), OpenName { client, ..request }).await
+    }
+
+    /// Puts partitions into a transaction before they are written. The caller has checked the right to each.
+    pub async fn join(self, request: Authorized<JoinTransaction>) -> Result<Serial, TransactionError> {
+        let (client, request) = request.into_parts();
+        // A marker would take an offset that the stream's writer counts on.
+        let mut streams = request.participants.iter().filter_map(|it| self.node.replicas.streams.get_by_id(it.stream));
+        if streams.any(|stream| stream.policy.expects_offsets()) {
+            return Err(TransactionError::Unsupported);
+        }
+        self.node.ask_coordinator(partition_of_id(request.producer.id), JoinTransaction { client, ..request }).await
+    }
+
+    /// Ends a transaction. After an error that passes, the same request finds out the decision.
+    pub async fn end(self, request: Authorized<EndTransaction>) -> Result<Ended, TransactionError> {
+        let (client, request) = request.into_parts();
+        self.node.ask_coordinator(partition_of_name(&request.name), EndTransaction { client, ..request }).await
+    }
+
+    /// Names of one coordinator.
+    pub async fn list(self, request: Authorized<ListNames>) -> Result<Vec<Name>, TransactionError> {
+        let request = request.into_request();
+        if self.stream().is_none() {
+            Ok(Vec::new())
+        } else {
+            self.node.ask_coordinator(request.partition, request).await
+        }
+    }
+
+    /// Aborts the open transaction of a name, or deletes the name.
+    pub async fn change(self, request: Authorized<ChangeName>) -> Result<(), TransactionError> {
+        let request = request.into_request();
+        self.stream().ok_or(TransactionError::UnknownName)?;
+        self.node.ask_coordinator(partition_of_name(&request.name), request).await
+    }
+}

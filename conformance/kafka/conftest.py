@@ -1,12 +1,14 @@
 """The options, and the fixtures that start brokers."""
 
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 pytest.register_assert_rewrite("server", "parts", "brokers", "clients")
 
 from brokers import ApacheKafka, Brokers, Liftbridge  # noqa: E402
+from server import run  # noqa: E402
 
 pytest_plugins = ["server_fixtures"]
 
@@ -54,4 +56,18 @@ def cluster(new_server):
 def kafka(tmp_path_factory):
     """Apache Kafka. It needs seconds to start, so the tests share it."""
     with ExitStack() as stack:
-        yield ApacheKafka(stack, tmp_path_factory.mktemp("kafka"), {"log.cleaner.backoff.ms": 200})
+        quick = {"log.cleaner.backoff.ms": 200, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 200}
+        yield ApacheKafka(stack, tmp_path_factory.mktemp("kafka"), quick)
+
+
+@pytest.fixture(params=["server", "kafka"])
+def broker(request):
+    """Liftbridge and then Apache Kafka, for a test that both must pass."""
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture(scope="session")
+def go_program(tmp_path_factory):
+    program = tmp_path_factory.mktemp("go") / "exchange"
+    run("go", "build", "-o", program, ".", cwd=Path(__file__).parent / "go")
+    return program

@@ -45,9 +45,9 @@ class Connection:
         return message_class(f"{name}Response").decode(body, version=version, header=True)
 
 
-def batch(records, codec=0, producer_id=-1, epoch=-1, sequence=-1):
+def batch(records, codec=0, producer_id=-1, epoch=-1, sequence=-1, transactional=False):
     """Each record is a time, a key and a value."""
-    builder = DefaultRecordBatchBuilder(2, codec, False, producer_id, epoch, sequence, 1 << 30)
+    builder = DefaultRecordBatchBuilder(2, codec, transactional, producer_id, epoch, sequence, 1 << 30)
     for number, (time, key, value) in enumerate(records):
         builder.append(number, time, key, value, [])
     return bytes(builder.build())

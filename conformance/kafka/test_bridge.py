@@ -76,9 +76,10 @@ def test_a_migration_keeps_offsets_configs_and_groups(kafka, server, bridge, top
 
 
 @pytest.mark.parametrize("options", [[], ["--append"]], ids=["mirror", "append"])
-def test_only_committed_transactions_are_copied(kafka, server, bridge, topic, options):
-    Admin(kafka).create(topic)
-    producer = Producer(config(kafka, transactional_id=topic))
+def test_only_committed_transactions_are_copied(broker, start_server, bridge, topic, options):
+    target = start_server()
+    Admin(broker).create(topic)
+    producer = Producer(config(broker, transactional_id=topic))
     producer.init_transactions(DEADLINE)
     for value, end in [("1", producer.commit_transaction), ("aborted", producer.abort_transaction), ("2", None)]:
         producer.begin_transaction()
@@ -86,15 +87,15 @@ def test_only_committed_transactions_are_copied(kafka, server, bridge, topic, op
         producer.flush(DEADLINE)
         if end:
             end(DEADLINE)
-    produce(kafka, topic, ["3"])
-    wait_until(lambda: values(kafka, topic) == [b"1"], "the marker")
-    succeed(bridge(kafka, server, "--once", *options))
-    assert values(server, topic) == [b"1"]
+    produce(broker, topic, ["3"])
+    wait_until(lambda: values(broker, topic) == [b"1"], "the marker")
+    succeed(bridge(broker, target, "--once", *options))
+    assert values(target, topic) == [b"1"]
     producer.commit_transaction(DEADLINE)
-    wait_until(lambda: len(values(kafka, topic)) == 3, "the marker")
-    succeed(bridge(kafka, server, "--once", *options))
-    assert values(server, topic) == [b"1", b"2", b"3"]
-    assert options or contents(server, topic) == contents(kafka, topic)
+    wait_until(lambda: len(values(broker, topic)) == 3, "the marker")
+    succeed(bridge(broker, target, "--once", *options))
+    assert values(target, topic) == [b"1", b"2", b"3"]
+    assert options or contents(target, topic) == contents(broker, topic)
 
 
 def test_finish_leaves_no_record_behind_an_open_transaction(kafka, server, bridge, topic, cleanup, tmp_path):

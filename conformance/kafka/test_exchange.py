@@ -9,7 +9,6 @@ from pathlib import Path
 
 import aiokafka
 import kafka
-import pytest
 
 import clients
 from brokers import java
@@ -86,13 +85,6 @@ class Aiokafka:
                 return [await consumer.getone() for _ in range(count)]
 
         return [decoded(it.key, it.value, it.headers) for it in asyncio.run(asyncio.wait_for(read(), DEADLINE))]
-
-
-@pytest.fixture(scope="session")
-def go_program(tmp_path_factory):
-    program = tmp_path_factory.mktemp("go") / "exchange"
-    run("go", "build", "-o", program, ".", cwd=HERE / "go")
-    return program
 
 
 def test_every_client_reads_the_records_of_every_other(server, go_program):

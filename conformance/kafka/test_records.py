@@ -6,9 +6,9 @@ from contextlib import closing
 
 import httpx
 import pytest
-from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, KafkaException, Producer, TopicPartition
+from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, TopicPartition
 
-from clients import Admin, code_of, config, consumer, produce, read, values
+from clients import Admin, code_of, consumer, produce, read, values
 from server import DEADLINE, wait_until
 
 
@@ -107,9 +107,3 @@ def test_records_that_break_a_rule_of_their_topic_are_refused(server):
 def test_a_batch_above_the_limit_of_a_fetch_does_not_stop_its_consumer(server):
     produce(server, "t", [b"v" * 900_000, b"small"])
     assert [len(value) for value in values(server, "t", max_partition_fetch_bytes=1000)] == [900_000, 5]
-
-
-def test_a_transactional_producer_fails_at_once(server):
-    producer = Producer(config(server, transactional_id="x"))
-    with pytest.raises(KafkaException, match="transactions are not supported"):
-        producer.init_transactions(DEADLINE)

@@ -19,7 +19,7 @@ def groups_of_partition_0():
 
 def coordinator_of(cluster, group):
     def find():
-        with closing(Connection(cluster.a.address)) as connection:
+        with closing(Connection(next(iter(cluster)).address)) as connection:
             port = connection.call("FindCoordinator", 1, key=group, key_type=0).port
         return next((server for server in cluster if server.address.endswith(f":{port}")), None)
 

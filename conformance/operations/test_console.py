@@ -12,7 +12,7 @@ import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from observing.clients import call
+from observing.clients import begin_transaction, call
 from server import DEADLINE, run, wait_until
 
 PLANTED = "<img src=x onerror=alert(1)>"
@@ -75,6 +75,20 @@ def publish(server, value, key=None, headers=(), stream="weather"):
 def position(server, group):
     [row] = CLIENT.get(f"{server.url}/console/api/group", params={"group": group}).json()["rows"]
     return row["position"]
+
+
+def test_an_open_transaction_is_named_and_its_messages_are_shown_only_on_request(page, server):
+    server.create("other")
+    begin_transaction(server, PLANTED, 600_000)
+    for place in ("cluster", "stream?stream=weather"):
+        visit(page, server, place)
+        expect(cell(page, PLANTED)).to_be_visible()
+        expect(cell(page, "weather/0")).to_be_visible()
+    expect(page.get_by_text("0 found")).to_be_visible()
+    page.get_by_role("combobox", name="Transactions").select_option("read_uncommitted")
+    press(page, "Search")
+    expect(cell(page, "rain")).to_be_visible()
+    assert CLIENT.get(f"{server.url}/console/api/transactions?stream=other").json() == {"rows": []}
 
 
 def test_the_daily_work_by_mouse(page, server):

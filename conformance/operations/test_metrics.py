@@ -20,7 +20,7 @@ import grpc
 import pytest
 import yaml
 
-from observing.clients import call, publish
+from observing.clients import begin_transaction, call, publish
 from observing.tools import PATIENT, ROOT, fetch, running, write_certificate
 from server import MIB, SECRET, run, wait_until
 
@@ -167,6 +167,25 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     # Two manuals leave their prefix out.
     shown = {re.sub("^liftbridge_(nats_endpoint|archive)_|_(bucket|sum|count)$", "", name) for name, _, _ in page.series}
     assert {name for name in shown if name not in manuals} == set()
+
+
+def test_a_transaction_whose_marker_cannot_be_written_is_reported_until_it_ends(full, new_cluster):
+    if not full:
+        pytest.skip("needs --full")
+    cluster = new_cluster().start()
+    cluster.a.admin("streams", "create", "weather", "--replication-factor", "1")
+    [stream] = call(cluster.a, "FetchMetadata", streams=["weather"]).streamMetadata
+    leader = cluster.servers[stream.partitions[0].leader]
+    others = [server for server in cluster if server is not leader]
+    begin_transaction(leader, "billing", 5000)
+    leader.kill()
+
+    wait_until(lambda: Page(*others).sum("liftbridge_transactions_overdue") == 1, "the overdue transaction")
+    assert Page(*others).sum("liftbridge_transaction_oldest_seconds") >= 35
+    assert "have not ended after their time-out" in others[0].try_admin("cluster", "health").stdout
+    leader.start()
+    cluster.wait_until_whole()
+    wait_until(lambda: Page(*cluster).sum("liftbridge_transactions_open") == 0, "the end of the transaction")
 
 
 def test_traffic_is_counted_by_partition_and_the_sum_survives_a_deletion(server):

@@ -18,7 +18,30 @@ func saramaConfig() *sarama.Config {
 	return config
 }
 
+// The transactions of test_transactions.py, which has `transactions` in the place of the codec.
+func writeTransactionsBySarama(address string) {
+	config := saramaConfig()
+	config.Producer.Transaction.ID, config.Producer.Idempotent = "writer", true
+	config.Producer.RequiredAcks, config.Net.MaxOpenRequests = sarama.WaitForAll, 1
+	producer := must(sarama.NewSyncProducer([]string{address}, config))
+	defer producer.Close()
+	for _, value := range []string{"first", "aborted", "last"} {
+		check(producer.BeginTxn())
+		_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)})
+		check(err)
+		if value == "aborted" {
+			check(producer.AbortTxn())
+		} else {
+			check(producer.CommitTxn())
+		}
+	}
+}
+
 func writeBySarama(address, codec string) {
+	if codec == "transactions" {
+		writeTransactionsBySarama(address)
+		return
+	}
 	config := saramaConfig()
 	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	producer := must(sarama.NewSyncProducer([]string{address}, config))
@@ -53,7 +76,11 @@ func (count saramaReader) ConsumeClaim(session sarama.ConsumerGroupSession, clai
 }
 
 func readBySarama(address string, count int) {
-	group := must(sarama.NewConsumerGroup([]string{address}, "sarama"+os.Getenv("SARAMA_VERSION"), saramaConfig()))
+	config := saramaConfig()
+	if config.Version.IsAtLeast(sarama.V0_11_0_0) {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
+	group := must(sarama.NewConsumerGroup([]string{address}, "sarama"+os.Getenv("SARAMA_VERSION"), config))
 	defer group.Close()
 	check(group.Consume(context.Background(), []string{topic}, saramaReader(count)))
 }

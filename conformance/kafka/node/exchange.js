@@ -18,6 +18,18 @@ async function write() {
   await producer.disconnect()
 }
 
+// The transactions of test_transactions.py, which has `transactions` in the place of the codec.
+async function writeTransactions() {
+  const producer = kafka.producer({ transactionalId: 'writer', idempotent: true, maxInFlightRequests: 1 })
+  await producer.connect()
+  for (const value of ['first', 'aborted', 'last']) {
+    const transaction = await producer.transaction()
+    await transaction.send({ topic: 'exchange', messages: [{ value }] })
+    await (value === 'aborted' ? transaction.abort() : transaction.commit())
+  }
+  await producer.disconnect()
+}
+
 async function read() {
   const consumer = kafka.consumer({ groupId: 'kafkajs', maxWaitTimeInMs: 50 })
   await consumer.subscribe({ topic: 'exchange', fromBeginning: true })
@@ -33,4 +45,6 @@ async function read() {
   await consumer.disconnect()
 }
 
-mode === 'write' ? write() : read()
+if (mode === 'read') read()
+else if (argument === 'transactions') writeTransactions()
+else write()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import grpc
 
-from server import DEADLINE
+from server import DEADLINE, wait_until
 
 # grpcio looks for `api.proto` in the module path.
 sys.path.append(str(Path(__file__).parents[3] / "proto"))
@@ -31,6 +31,20 @@ def publish(server, headers=None, metadata=None, rpc="Publish", **fields):
     answer = call(server, rpc, metadata, headers=headers, ackPolicy=api.ALL, **fields)
     assert answer.HasField("ack"), answer
     return answer.ack.offset
+
+
+def begin_transaction(leader, name, timeout_ms=0):
+    """Leaves a transaction open, with the message `rain` in the stream `weather`."""
+    messages, stubs = grpc.protos_and_services("liftbridge/v1/transactions.proto")
+    request = messages.OpenTransactionalRequest(name=name, timeout_ms=timeout_ms)
+
+    def attempt():
+        with grpc.insecure_channel(leader.grpc, [("grpc.enable_http_proxy", 0)]) as channel:
+            answer = stubs.TransactionsStub(channel).OpenTransactional.future(request, timeout=DEADLINE)
+            return answer.code() != grpc.StatusCode.UNAVAILABLE and answer.result()
+
+    producer = wait_until(attempt, "a coordinator")
+    publish(leader, producer={"id": producer.id, "epoch": producer.epoch, "transactional": True})
 
 
 def publish_by_nats(address, headers):

@@ -1,6 +1,7 @@
 //! Reaches the groups of a request. The broker keeps them, in the partitions of `__kafka_groups` that it leads.
 
 use liftbridge_broker::KeeperError;
+use liftbridge_groups::Transaction;
 use liftbridge_groups::kafka::{Deferred, Group, Groups};
 use liftbridge_kafka_codec::ErrorCode;
 
@@ -27,6 +28,22 @@ impl Context {
         change: impl FnOnce(&mut Groups, u64),
     ) -> Result<Deferred, ErrorCode> {
         self.until_stop(async { self.broker.kafka().groups_with(id).await?.deferred(change).await }).await
+    }
+
+    /// Like [`Self::with_groups`], after `joining` has put the groups' partition into a transaction.
+    pub(crate) async fn with_joined_groups<T>(
+        &self,
+        id: &str,
+        joining: impl Future<Output = Result<Transaction, ErrorCode>>,
+        change: impl FnOnce(&mut Groups, Transaction) -> T,
+    ) -> Result<T, ErrorCode> {
+        // Both visits go to the same machine, because the next one would not know the markers between them.
+        let shard = self.until_stop(self.broker.kafka().groups_with(id)).await?;
+        let (ticket, _) = self.until_stop(shard.apply(Groups::join_ticket)).await?;
+        let transaction = joining.await?;
+        let checked =
+            |groups: &mut Groups| groups.check_not_ended(ticket, transaction).map(|()| change(groups, transaction));
+        self.until_stop(shard.with(checked)).await?
     }
 
     /// Reads a state that may not be durable yet. It must not reach a client.

@@ -8,7 +8,7 @@ use liftbridge_commitlog::Record;
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_kafka_codec::{DecodeError, ErrorCode};
 use liftbridge_keeper::{Effects, Holdings, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
-use liftbridge_partition::Marker;
+use liftbridge_partition::{JoinTicket, Joins, Marker};
 use liftbridge_types::{Header, ProducerId};
 
 use super::consumer::{Catalog, Consumer, Partition};
@@ -19,6 +19,9 @@ use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup
 use super::room::{MEMORY, Room};
 use super::rules::GroupRules;
 use crate::pending::{KeepsPositions, Transaction};
+
+/// How long a marker is remembered at least. An offset whose join takes longer may have to be sent again.
+const MARKERS_KEPT_MS: Millis = 10_000;
 
 /// An offset that an operator or a restore sets. `None` deletes it.
 #[derive(Clone, Debug)]
@@ -44,6 +47,9 @@ pub struct Groups {
     timers: BTreeSet<(Millis, String)>,
     /// The groups in which each producer has pending offsets.
     producers: BTreeSet<(ProducerId, String)>,
+    /// The latest markers, and when the older ones were last forgotten.
+    joins: Joins,
+    swept_at: Millis,
     pub(super) holdings: Holdings,
     now: Millis,
     pub(super) effects: Effects<Deferred>,
@@ -75,6 +81,10 @@ impl Machine for Groups {
     /// Ends the sessions, rebalances and groups that are due.
     fn pass_time(&mut self, now: Millis) {
         self.now = self.now.max(now);
+        if self.now - self.swept_at >= MARKERS_KEPT_MS {
+            self.joins.sweep(|_| false);
+            self.swept_at = self.now;
+        }
         while let Some((_, id)) = self.timers.first().filter(|(due, _)| *due <= self.now).cloned() {
             self.change(&id, Group::pass_time);
         }
@@ -101,6 +111,8 @@ impl KeepsPositions for Groups {
     }
 
     fn end_transaction(&mut self, marker: &Marker) {
+        // A late marker is refused here, but it still ends the offsets of its own transaction.
+        let _ = self.joins.admit_marker(marker, false);
         let producer = marker.producer.id;
         let groups = self.producers.range((producer, String::new())..).take_while(|(it, _)| *it == producer);
         for (_, id) in Vec::from_iter(groups.cloned()) {
@@ -111,8 +123,8 @@ impl KeepsPositions for Groups {
 
 impl Groups {
     pub fn new(rules: GroupRules, now: Millis) -> Self {
-        let (entries, timers, producers, holdings, effects) = Default::default();
-        Self { rules, entries, timers, producers, holdings, now, effects }
+        let (entries, timers, producers, joins, holdings, effects) = Default::default();
+        Self { rules, entries, timers, producers, joins, swept_at: now, holdings, now, effects }
     }
 
     pub(super) fn take_in(&mut self, key: &[u8], value: &[u8], headers: &[Header]) -> Result<(), DecodeError> {
@@ -185,6 +197,18 @@ impl Groups {
         self.change(id, |group, step| {
             members.map(|(member, instance)| ErrorCode::of(&group.leave(member, instance, step))).collect()
         })
+    }
+
+    /// Call this before a transaction's coordinator is asked to add this partition.
+    pub fn join_ticket(&mut self) -> JoinTicket {
+        self.joins.ticket()
+    }
+
+    /// Refuses the coordinator's answer if the marker has overtaken it. A repetition of the marker would put the
+    /// transaction's offsets over newer ones. Clients try again after the code, and then hear the coordinator.
+    pub fn check_not_ended(&mut self, ticket: JoinTicket, transaction: Transaction) -> Result<(), ErrorCode> {
+        let joined = self.joins.join(ticket, transaction.producer, transaction.serial, None);
+        joined.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
     }
 
     /// Returns the outcome for each offset.

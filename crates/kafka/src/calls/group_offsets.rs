@@ -43,6 +43,9 @@ const JOINS_VERSION: i16 = 5;
 /// From this version on, it names topics by their ids, and has the codes of groups of the type `consumer`.
 const TRANSACTION_IDS_VERSION: i16 = 6;
 
+/// The coordinator's code for each offset, or its refusal of all.
+type Codes = Result<Vec<ErrorCode>, ErrorCode>;
+
 /// A topic of which the client may change offsets.
 fn readable_topic(client: &Client, name: &str, id: Option<Uuid>) -> Result<Arc<AgreedStream>, ErrorCode> {
     let stream = id.map_or_else(|| Ok(client.topic(name)?), |id| client.topic_by_id(id))?;
@@ -62,7 +65,7 @@ fn place_in(
 }
 
 /// Gives each partition without an error so far the next of the coordinator's codes.
-fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Result<Vec<ErrorCode>, ErrorCode>) {
+fn fill_in<'a>(codes: impl Iterator<Item = &'a mut ErrorCode>, outcome: Codes) {
     let mut outcomes = outcome.iter().flatten().copied();
     for code in codes.filter(|code| **code == ErrorCode::NONE) {
         *code = outcomes.next().unwrap_or(ErrorCode::of(&outcome));
@@ -78,35 +81,44 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
         transaction: None,
         is_classic_only: version < EPOCH_VERSION,
     };
-    let admitted = admit_member(client, &request.group_id).map(|()| committer);
-    let topics = commit_topics(client, &request.group_id, admitted, request.topics, version >= IDS_VERSION).await;
+    let group = &request.group_id;
+    let store = |offsets| client.context.with_groups(group, move |groups| groups.commit(group, committer, offsets));
+    let topics =
+        commit_topics(client, admit_member(client, group), request.topics, version >= IDS_VERSION, store).await;
     offset_commit::Response { topics, throttle_time_ms: 0 }
 }
 
 pub(super) async fn commit_in_transaction(
     client: &Client,
-    request: txn_offset_commit::Request,
+    mut request: txn_offset_commit::Request,
     version: i16,
 ) -> txn_offset_commit::Response {
-    let admitted = join_transaction(client, &request, version).await.map(|transaction| Committer {
+    let asked = std::mem::take(&mut request.topics);
+    let committer = Committer {
         generation: request.generation_id_or_member_epoch,
         member_id: &request.member_id,
         instance_id: request.group_instance_id.as_deref(),
         owner: Some(client.caller.owner()),
-        transaction: Some(transaction),
-        is_classic_only: false,
-    });
+        ..Committer::default()
+    };
+    let group = &request.group_id;
+    let store = |offsets| {
+        client.context.with_joined_groups(group, join_transaction(client, &request, version), move |groups, joined| {
+            groups.commit(group, Committer { transaction: Some(joined), ..committer }, offsets)
+        })
+    };
     let partition = |it: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
         partition_index: it.partition_index,
         committed_offset: it.committed_offset,
         committed_leader_epoch: it.committed_leader_epoch,
         committed_metadata: it.committed_metadata,
     };
-    let asked = request.topics.into_iter().map(|TxnOffsetCommitRequestTopic { name, topic_id, partitions }| {
+    let asked = asked.into_iter().map(|TxnOffsetCommitRequestTopic { name, topic_id, partitions }| {
         OffsetCommitRequestTopic { name, topic_id, partitions: partitions.into_iter().map(partition).collect() }
     });
     let has_ids = version >= TRANSACTION_IDS_VERSION;
-    let topics = commit_topics(client, &request.group_id, admitted, asked.collect(), has_ids).await;
+    let admitted = admit_name(client, &request.transactional_id).and_then(|()| admit_member(client, group));
+    let topics = commit_topics(client, admitted, asked.collect(), has_ids, store).await;
     let partition = |OffsetCommitResponsePartition { partition_index, error_code }| {
         let error_code = match error_code {
             ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::STALE_MEMBER_EPOCH if !has_ids => ErrorCode::ILLEGAL_GENERATION,
@@ -126,7 +138,6 @@ async fn join_transaction(
     request: &txn_offset_commit::Request,
     version: i16,
 ) -> Result<Transaction, ErrorCode> {
-    admit_name(client, &request.transactional_id)?;
     let participants = vec![participant_of_group(client, &request.group_id).await?];
     let producer = producer_of(request.producer_id, request.producer_epoch)?;
     let join = JoinTransaction { producer, client: None, participants, only_checks: version < JOINS_VERSION };
@@ -136,19 +147,19 @@ async fn join_transaction(
 }
 
 /// As in Kafka, the last entry for a partition counts. Only that one is written, and all get its outcome.
-async fn commit_topics(
+async fn commit_topics<F: Future<Output = Result<Codes, ErrorCode>>>(
     client: &Client,
-    group: &str,
-    admitted: Result<Committer<'_>, ErrorCode>,
+    admitted: Result<(), ErrorCode>,
     asked: Vec<OffsetCommitRequestTopic>,
     has_ids: bool,
+    store: impl FnOnce(Vec<((String, i32), Committed)>) -> F,
 ) -> Vec<OffsetCommitResponseTopic> {
     let (mut topics, mut offsets) = (Vec::new(), Vec::new());
     // The index in `offsets` of each partition, and of each entry that has no error so far.
     let (mut by_partition, mut by_entry) = (HashMap::new(), Vec::new());
     for topic in asked {
         let id = has_ids.then_some(topic.topic_id);
-        let (stream, mut partitions) = (admitted.and_then(|_| readable_topic(client, &topic.name, id)), Vec::new());
+        let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
         for asked in topic.partitions {
             let (offset, leader_epoch, metadata) =
                 (asked.committed_offset, asked.committed_leader_epoch, asked.committed_metadata.unwrap_or_default());
@@ -171,10 +182,8 @@ async fn commit_topics(
         }
         topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
     }
-    if let Ok(committer) = admitted
-        && !offsets.is_empty()
-    {
-        let outcome = client.context.with_groups(group, |groups| groups.commit(group, committer, offsets)).await;
+    if !offsets.is_empty() {
+        let outcome = store(offsets).await;
         fill_in(
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|it| &mut it.error_code),
             outcome.flatten().map(|codes| by_entry.iter().filter_map(|index| codes.get(*index).copied()).collect()),

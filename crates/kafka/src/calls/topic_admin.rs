@@ -1,6 +1,7 @@
 //! `DeleteTopics`, `DeleteRecords` and `DescribeLogDirs`.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use liftbridge_auth::{Action, Kind};
 use liftbridge_broker::{Broker, DeleteStream, TrimPartition, TrimPoint};
@@ -15,6 +16,7 @@ use liftbridge_kafka_codec::messages::describe_log_dirs::{
     self, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use liftbridge_types::Offset;
+use tokio::time::{Instant, timeout_at};
 
 use super::distinct;
 use crate::failure::Failure;
@@ -23,6 +25,8 @@ use crate::topic_configs::is_only_compacted;
 
 /// Stands for the high watermark in `DeleteRecords`.
 const HIGH_WATERMARK: i64 = -1;
+/// How long `DeleteRecords` waits at most for the end of the transactions that have its records.
+const MARKERS_PATIENCE: Duration = Duration::from_secs(5);
 /// The name under which the data directory is shown. Clients need not know its path.
 const LOG_DIR: &str = "/data";
 
@@ -59,10 +63,12 @@ pub(super) async fn delete_records(
     _version: i16,
 ) -> delete_records::Response {
     let (broker, mut topics) = (client.broker_within(request.timeout_ms), Vec::new());
+    let patience = Duration::from_millis((request.timeout_ms / 2).try_into().unwrap_or_default());
+    let markers_due = Instant::now() + patience.min(MARKERS_PATIENCE);
     for topic in request.topics {
         let mut partitions = Vec::new();
         for asked in &topic.partitions {
-            let start = trim(client, &broker, &topic.name, asked).await.map_err(ErrorCode::from);
+            let start = trim(client, &broker, &topic.name, asked, markers_due).await.map_err(ErrorCode::from);
             let (low_watermark, error_code) = (start.map_or(-1, kafka_offset), ErrorCode::of(&start));
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: asked.partition_index,
@@ -80,10 +86,12 @@ async fn trim(
     broker: &Broker,
     topic: &str,
     asked: &DeleteRecordsPartition,
+    markers_due: Instant,
 ) -> Result<Offset, Failure> {
     let admitted = client.ask(Action::TrimPartition, topic)?;
     let stream = client.topic(topic)?;
-    let status = broker.reading().led(&admitted, topic, asked.partition_index)?.status();
+    let led = broker.reading().led(&admitted, topic, asked.partition_index)?;
+    let status = led.status();
     if is_only_compacted(&stream.overrides, broker.kafka().stream_defaults()) {
         return Err(ErrorCode::POLICY_VIOLATION.into());
     }
@@ -92,6 +100,13 @@ async fn trim(
     // Kafka Streams asks again and again, and each change would be an entry in the metadata log.
     if before <= status.log_start {
         return Ok(status.log_start);
+    }
+    // A producer hears of its commit before the marker is written, and may delete its records at once.
+    while before <= status.high_watermark && Instant::now() < markers_due {
+        let changed = led.changed();
+        if before <= led.status().decided.decided_end || timeout_at(markers_due, changed).await.is_err() {
+            break;
+        }
     }
     let request =
         TrimPartition { stream: topic.to_owned(), partition: asked.partition_index, before: TrimPoint::Offset(before) };

@@ -49,6 +49,19 @@ fn an_offset_counts_only_after_the_commit_of_its_own_transaction_also_at_the_nex
 }
 
 #[test]
+fn an_offset_that_its_marker_has_overtaken_is_refused_even_when_the_marker_is_forgotten() {
+    for (id, serial, minutes, passes) in
+        [(1, 2, 0, false), (1, 3, 0, false), (1, 2, 2, false), (1, 1, 0, true), (2, 2, 0, true), (2, 2, 1, true)]
+    {
+        let mut groups = Groups::new(rules(), 0);
+        let ticket = groups.join_ticket();
+        groups.mark(id, serial, Commit);
+        (1..=minutes).for_each(|minute| groups.pass_time(minute * 60_000));
+        assert_eq!(groups.check_not_ended(ticket, Transaction { producer: producer(1), serial: 2 }).is_ok(), passes);
+    }
+}
+
+#[test]
 fn the_later_offset_wins_whichever_commits_first() {
     for order in [[1, 2], [2, 1]] {
         let mut groups = Groups::new(rules(), 0);

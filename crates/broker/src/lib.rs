@@ -91,8 +91,8 @@ pub use errors::{
 pub use follow::TransferPace;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_groups::cursors::{
-    ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InvalidCursorName, PartitionExtent,
-    PositionCorrection, SetCursor,
+    ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InTransaction, InvalidCursorName,
+    PartitionExtent, PositionCorrection, SetCursor,
 };
 pub use liftbridge_groups::kafka::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,

@@ -24,8 +24,16 @@ pub(crate) struct CursorPosition {
     pub(crate) stream_id: u64,
     /// Whether this resets the position of a consumer group without members. It may then also move back.
     pub(crate) reset: bool,
-    /// With it, the position counts only if the transaction with this stamp commits.
-    pub(crate) transaction: Option<Stamp>,
+    /// With it, the position counts only if that transaction commits.
+    pub(crate) transaction: Option<InTransaction>,
+}
+
+/// The transaction of a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InTransaction {
+    pub(crate) stamp: Stamp,
+    /// The first message whose result it has. The server refuses if another member has committed that one.
+    pub(crate) first_offset: Option<Offset>,
 }
 
 impl CursorPosition {
@@ -118,9 +126,19 @@ impl Client {
         let (cursor_id, stream) = (cursor.to_owned(), stream.to_owned());
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
         let partition = partition.to_wire();
-        let producer = transaction.map(|stamp| wire::ProducerStamp { transactional: true, ..convert::stamp(stamp) });
-        let request =
-            wire::SetCursorRequest { stream, partition, cursor_id, offset, stream_id, reset, consumer, producer };
+        let producer = transaction.map(|it| wire::ProducerStamp { transactional: true, ..convert::stamp(it.stamp) });
+        let first_offset = transaction.and_then(|it| it.first_offset).map(Offset::get);
+        let request = wire::SetCursorRequest {
+            stream,
+            partition,
+            cursor_id,
+            offset,
+            stream_id,
+            reset,
+            consumer,
+            producer,
+            first_offset,
+        };
         let call = self.router().call_leader(
             (CURSORS, kept_in),
             patience,

@@ -6,13 +6,13 @@ use std::ops::Range;
 
 use liftbridge_proto::api::Consumer;
 use liftbridge_proto::v1 as wire;
-use liftbridge_types::{Offset, PartitionId, Stamp, cursor_of_group};
+use liftbridge_types::{Offset, PartitionId, cursor_of_group};
 use tonic::Code;
 
 use crate::client::Client;
 use crate::cluster::{AdminClient, Read};
 use crate::convert;
-use crate::cursors::{CURSORS, CursorPosition};
+use crate::cursors::{CURSORS, CursorPosition, InTransaction};
 use crate::error::{CallError, CursorError, PartitionName};
 use crate::retry::Patience;
 
@@ -232,7 +232,7 @@ impl Client {
         partition: (&str, PartitionId),
         next: Offset,
         stream_id: u64,
-        transaction: Option<Stamp>,
+        transaction: Option<InTransaction>,
         patience: Patience,
     ) -> Result<(), CursorError> {
         let place = CursorPosition { offset: last_before(next), stream_id, reset: false, transaction };

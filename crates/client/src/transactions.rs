@@ -62,7 +62,8 @@ impl TransactionalBuilder {
             first: first_stamp(Some(opened), &address)?,
             lines: TransactionLines::new(&client, timeout),
             phase: Phase::Idle,
-            aborted_at: None,
+            // Opening has aborted the transaction before, which may have had messages of the same consumer.
+            aborted_at: Instant::now(),
             pauses: client.router().limits().retries.pauses(),
             client,
             name,
@@ -81,9 +82,10 @@ impl TransactionalBuilder {
 /// loop {
 ///     let order = source.next().await?;
 ///     let mut transaction = producer.begin();
-///     transaction.publish("invoices", Outgoing::new(order.value)).await?;
+///     // The commit returns an error of this call again.
+///     let _ = transaction.publish("invoices", Outgoing::new(order.value)).await;
 ///     match transaction.commit_with(&mut source).await {
-///         Err(error) if !error.is_aborted() => return Err(error.into()),
+///         Err(error) if !error.retryable() => return Err(error.into()),
 ///         _ => {} // After an abort, `source` delivers the same messages again.
 ///     }
 /// }
@@ -97,7 +99,7 @@ pub struct TransactionalProducer {
     lines: TransactionLines,
     phase: Phase,
     /// When a transaction last ended without a commit that the program has heard of.
-    aborted_at: Option<Instant>,
+    aborted_at: Instant,
     /// They slow a job down that repeats a transaction which can never commit.
     pauses: Pauses,
 }
@@ -144,7 +146,7 @@ impl TransactionalProducer {
     /// Makes sure that the transaction does not commit, unless that was asked for already.
     fn give_up(&mut self) {
         self.lines.discard();
-        self.aborted_at = Some(Instant::now());
+        self.aborted_at = Instant::now();
         self.choose_end(None);
     }
 

@@ -13,7 +13,7 @@
 //! 32  log start           8
 //! 40  high watermark      8
 //! 48  newest time         8   i64, nanoseconds; i64::MIN when there never was a record
-//! 56  reserved            8   zero
+//! 56  flags               8   bit 0: the log has had a transaction
 //! ```
 
 use liftbridge_types::{Offset, Timestamp};
@@ -43,6 +43,8 @@ pub(crate) struct Checkpoint {
     pub(crate) high_watermark: Offset,
     /// Time of the newest record at the checkpoint. `None` if the log never had a record.
     pub(crate) newest_time: Option<Timestamp>,
+    /// Whether the log needs the file `transactions`. So its loss is noticed.
+    pub(crate) has_transactions: bool,
 }
 
 impl Checkpoint {
@@ -54,7 +56,7 @@ impl Checkpoint {
             self.log_start.get(),
             self.high_watermark.get(),
             self.newest_time.unwrap_or(Timestamp::MIN).as_nanos().cast_unsigned(),
-            0,
+            self.has_transactions.into(),
         ];
         let mut bytes = [0; BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
@@ -83,6 +85,7 @@ impl Checkpoint {
             log_start: Offset::new(word()?),
             high_watermark: Offset::new(word()?),
             newest_time: Some(Timestamp::from_nanos(word()?.cast_signed())).filter(|t| *t != Timestamp::MIN),
+            has_transactions: word()? & 1 == 1,
         };
         Some(checkpoint)
     }
@@ -111,6 +114,7 @@ mod tests {
             log_start: Offset::new(7),
             high_watermark: Offset::new(163),
             newest_time: Some(Timestamp::from_nanos(-5)),
+            has_transactions: false,
         }
     }
 

@@ -42,7 +42,8 @@ impl LogEnds {
             return Ok(None);
         }
         let has = |name: &str| files.iter().any(|file| file.name == name);
-        if has(file_names::SET_ASIDE) || has(file_names::COMMITTED_END) || has(file_names::TRANSACTIONS) {
+        let has_transactions = checkpoint.has_transactions || has(file_names::TRANSACTIONS);
+        if has(file_names::SET_ASIDE) || has(file_names::COMMITTED_END) || has_transactions {
             return Ok(None);
         }
         let is_damaged = has(file_names::KNOWN_DAMAGE);

@@ -370,6 +370,7 @@ impl Recovery<'_> {
 
     fn note_walked(&mut self, walked: &Walked) {
         self.high_watermark = self.high_watermark.max(walked.high_watermark.unwrap_or_default());
+        self.has_transactions |= walked.has_transactions;
         for (epoch, start) in &walked.epochs {
             self.epochs.note(*epoch, *start);
         }
@@ -463,7 +464,7 @@ impl Recovery<'_> {
             newest_time: newest_time(&segments, noted_time).or(checkpoint.and_then(|c| c.newest_time)),
             high_watermark: known.max(noted.unwrap_or_default()).min(log_end),
             has_committed_notes: noted.is_some(),
-            has_transactions: self.has_transactions,
+            has_transactions: self.has_transactions || checkpoint.is_some_and(|it| it.has_transactions),
             segments,
             epochs: self.epochs,
             noted_damage: self.noted_damage,

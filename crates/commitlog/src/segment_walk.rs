@@ -19,7 +19,7 @@
 
 use liftbridge_types::{LeaderEpoch, Offset};
 
-use crate::batch::{Batch, BatchError, BatchHeader};
+use crate::batch::{Batch, BatchError, BatchHeader, BatchRole};
 use crate::batch_scanner::{BatchScanner, Scanned};
 use crate::error::LogError;
 use crate::options::LogOptions;
@@ -84,6 +84,8 @@ pub(crate) struct Walked {
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// The highest high watermark in the batches that are kept.
     pub(crate) high_watermark: Option<Offset>,
+    /// Whether a scanned batch has to do with a transaction.
+    pub(crate) has_transactions: bool,
     /// The file position of a torn tail that must be cut off.
     pub(crate) cut: Option<u64>,
     /// The version of a batch with a newer format, if one was found.
@@ -114,6 +116,7 @@ pub(crate) fn walk(file: &dyn StorageFile, plan: &WalkPlan<'_>) -> Result<Walked
         index: SegmentIndex::default(),
         epochs: Vec::new(),
         high_watermark: None,
+        has_transactions: false,
         cut: None,
         newer_version: None,
     };
@@ -191,6 +194,7 @@ impl Walked {
             self.epochs.push((header.leader_epoch, header.base_offset));
         }
         self.high_watermark = self.high_watermark.max(header.high_watermark);
+        self.has_transactions |= batch.role() != BatchRole::Plain;
         self.extent.log_bytes = file_position + u64::from(header.bytes);
         self.extent.end = header.end_offset();
         self.extent.record_count += u64::from(header.record_count);

@@ -22,5 +22,6 @@ pub use group_place::GroupPlace;
 pub use machine::Cursors;
 pub use replaying::ConnectionId;
 pub use requests::{
-    CursorName, FetchCursor, FoundCursor, InvalidCursorName, PartitionExtent, PositionCorrection, SetCursor,
+    CursorName, FetchCursor, FoundCursor, InTransaction, InvalidCursorName, PartitionExtent, PositionCorrection,
+    SetCursor,
 };

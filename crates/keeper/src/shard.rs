@@ -138,6 +138,18 @@ impl<M: Machine> Shard<M> {
     /// # Errors
     /// See [`KeeperError`].
     pub async fn deferred(&self, request: impl FnOnce(&mut M, Ticket)) -> Result<M::Answer, KeeperError> {
+        let (answer, commit) = self.apply_deferred(request).await?;
+        commit.wait().await.map(|()| answer)
+    }
+
+    /// Like [`Self::apply`], for a request whose answer goes to a ticket.
+    ///
+    /// # Errors
+    /// See [`KeeperError`].
+    pub async fn apply_deferred(
+        &self,
+        request: impl FnOnce(&mut M, Ticket),
+    ) -> Result<(M::Answer, Commit<'_>), KeeperError> {
         let (sender, answer) = oneshot::channel();
         let applied = self.apply_to_loaded(|loaded| {
             loaded.last_ticket += 1;
@@ -146,7 +158,7 @@ impl<M: Machine> Shard<M> {
         });
         drop(applied.await?);
         let (answer, dependence) = answer.await.map_err(|_| KeeperError::NotLeader)?;
-        Commit { log: &*self.log, dependence }.wait().await.map(|()| answer)
+        Ok((answer, Commit { log: &*self.log, dependence }))
     }
 
     /// Makes a request, and leaves it to the caller whether the result has to wait.

@@ -4,6 +4,7 @@ mod operating;
 mod producing;
 #[cfg(test)]
 mod tests;
+mod usual;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use liftbridge_keeper::{Effects, Machine, Millis, Refused, SharedTable, TableUse
 use liftbridge_partition::{Marker, Outcome, TransactionError};
 use liftbridge_types::ProducerId;
 
+use self::usual::UsualPartitions;
 use crate::name::{AbortCause, Name, Phase};
 use crate::record::{self, Slot};
 use crate::requests::{Ending, Rules, Standing};
@@ -45,6 +47,9 @@ pub struct Coordinator {
     rules: Rules,
     now: Millis,
     table: Table,
+    usual: UsualPartitions,
+    /// The names with a record that is not committed.
+    uncommitted: BTreeSet<Slot>,
     /// The decided transactions that the shell has not taken yet, and its request for them.
     untaken: BTreeSet<Slot>,
     taker: Option<Ticket>,
@@ -116,6 +121,10 @@ impl Machine for Coordinator {
         &mut self.effects
     }
 
+    fn on_committed(&mut self) {
+        self.uncommitted = self.effects.records.iter().filter_map(|it| record::slot_in(it.key.as_ref()?)).collect();
+    }
+
     fn table_use(&self) -> TableUse {
         self.table.holdings.table_use(self.rules.bytes_max)
     }
@@ -124,8 +133,13 @@ impl Machine for Coordinator {
 impl Coordinator {
     /// The machine of a partition without records.
     pub fn new(rules: Rules, now: Millis) -> Self {
-        let (table, untaken, unwritten, waiting, effects) = Default::default();
-        Self { rules, now, table, untaken, taker: None, unwritten, write_at: now, waiting, effects }
+        let (table, usual, uncommitted, untaken, unwritten, waiting, effects) = Default::default();
+        Self { rules, now, table, usual, uncommitted, untaken, taker: None, unwritten, write_at: now, waiting, effects }
+    }
+
+    /// Whether this producer has a name, and all records of that name are committed.
+    pub fn is_stored(&self, id: ProducerId) -> bool {
+        self.table.with_id(id).is_some_and(|name| !self.uncommitted.contains(&self.table.slot_for(&name.name)))
     }
 
     /// Hands out all decided transactions again, because their markers may not be on their way.
@@ -145,7 +159,8 @@ impl Coordinator {
         let is_due = |name: &&Name| name.serial == marker.serial && name.phase == Phase::Ending(marker.outcome);
         let Some(mut name) = self.table.with_id(marker.producer.id).filter(is_due).cloned() else { return false };
         let slot = self.table.slot_for(&name.name);
-        (name.phase, name.participants) = (Phase::Ended(marker.outcome), BTreeSet::new());
+        name.phase = Phase::Ended(marker.outcome);
+        self.usual.note(slot, std::mem::take(&mut name.participants));
         self.table.put(slot, Some(name));
         self.untaken.remove(&slot);
         if self.unwritten.is_empty() {
@@ -226,8 +241,15 @@ impl Coordinator {
         if matches!(name.phase, Phase::Ending(_)) && before.is_some_and(|before| before.phase == Phase::Open) {
             self.untaken.insert(slot);
         }
+        let has_record = before.is_some_and(|before| self.usual.cover(slot, before, &name));
+        if name.phase == Phase::Empty {
+            // The slot may be another user's now.
+            self.usual.forget(slot);
+        }
         self.table.put(slot, Some(Name { changed_at: self.now, ..name }));
-        self.write(slot);
+        if !has_record {
+            self.write(slot);
+        }
         self.hand_out();
     }
 
@@ -237,7 +259,10 @@ impl Coordinator {
     }
 
     fn write(&mut self, slot: Slot) {
-        let record = record::message(slot, self.table.get(slot));
+        let name = self.table.get(slot);
+        let widened = name.and_then(|name| self.usual.add_to(slot, name, self.rules.participants_max));
+        let record = record::message(slot, widened.as_ref().or(name));
+        self.uncommitted.insert(slot);
         self.unwritten.remove(&slot);
         // Many partitions join at once, and each record has all before it.
         self.effects.records.pop_if(|last| last.key == record.key);

@@ -614,6 +614,9 @@ pub struct ExplainedLog {
     pub high_watermark: u64,
     #[prost(uint64, tag = "3")]
     pub log_end: u64,
+    /// The offset after the newest message that a reader of committed messages gets.
+    #[prost(uint64, optional, tag = "4")]
+    pub visible_end: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -440,6 +440,10 @@ pub struct SetCursorRequest {
     /// Extension: the position counts only if the transaction of this id and epoch commits. A group's needs `consumer`.
     #[prost(message, optional, tag = "103")]
     pub producer: ::core::option::Option<ProducerStamp>,
+    /// Extension, with `producer`: the first message whose result is in the transaction. If the cursor has passed that
+    /// message, another process has committed its result, and the answer is ALREADY_EXISTS. Absent: not checked.
+    #[prost(uint64, optional, tag = "104")]
+    pub first_offset: ::core::option::Option<u64>,
 }
 /// The cursor is stored on every in-sync replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

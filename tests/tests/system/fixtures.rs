@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use liftbridge_proto::v1;
+use liftbridge_proto::v1::transactions_client::TransactionsClient;
 use liftbridge_tests::admin::{admin, admin_offline};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::{Options, Server, next_check, within};
 use liftbridge_tests::weather::Weather;
 use prost::Message as _;
 use rustix::process::Signal;
+use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::exactly_once::transactions::{answer, end_visibly};
 
 /// How many readings each stream got.
 const READINGS: usize = 40;
@@ -92,6 +96,34 @@ async fn maintenance_of_level_8_can_be_read() {
     assert_eq!(Vec::from_iter(first.take(2)), ["a", "on"], "{shown}");
 }
 
+#[tokio::test]
+async fn the_open_transaction_of_level_12_ends_with_its_positions_in_either_way() {
+    for (commit, values, cursor, position) in [(true, "abcd", 4, 5), (false, "abd", 0, 1)] {
+        let directory = TempDir::new().unwrap();
+        damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/transactions-v12"), directory.path());
+        let options = Options::default()
+            .with_config("kafka.listen: 127.0.0.1:0\nkafka.groups.consumer.session.timeout: 1h")
+            .with_config("kafka.groups.offsets.retention: 876000h\ntransactions.timeout.max: 876000h");
+        let server = Server::start_with(directory.path(), &options).await;
+        let run = async |line: &str| admin(&server, &Vec::from_iter(line.split(' '))).await.succeeded();
+        let read = async |flags| run(&format!("subscribe weather --values{flags}")).await.replace('\n', "");
+        let json = async |line| serde_json::from_str::<Value>(&run(&format!("--format json {line}")).await).unwrap();
+        assert_eq!([read("").await, read(" --isolation read_uncommitted").await], ["ab", "axbycd"]);
+        assert!(run("groups describe copiers").await.contains("weather/0"), "the member has its partition");
+
+        let mut calls = TransactionsClient::connect(format!("http://{}", server.grpc)).await.unwrap();
+        let named = v1::ListTransactionsRequest { name: Some("billing".into()), ..Default::default() };
+        let open = answer(async || calls.list_transactions(named.clone()).await).await.transactions.remove(0);
+        assert_eq!((open.state(), open.partitions.len()), (v1::TransactionState::Open, 3));
+        let last_messages = vec![v1::LastMessage { stream: "weather".into(), partition: 0, sequence: 0 }];
+        let request = v1::EndTransactionRequest { name: open.name, producer: open.producer, commit, last_messages };
+        assert_eq!(end_visibly(&mut calls, request).await.committed, commit);
+        assert_eq!(read("").await, values);
+        assert_eq!(json("cursors get reader weather").await["offset"], cursor);
+        assert_eq!(json("groups lag copiers").await[0]["position"], position);
+    }
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -125,21 +157,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 10", async {
-        while snapshot_levels(&data) != [10].into() {
+    within("only snapshots of level 12", async {
+        while snapshot_levels(&data) != [12].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 10"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 12"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 10)] {
+    for (finalize, level) in [("manual", 2), ("auto", 12)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

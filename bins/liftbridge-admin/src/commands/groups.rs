@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, Offset, PartitionName};
+use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, PartitionName};
 
 use crate::failure::Failure;
 use crate::output::{Output, note, printable};
@@ -107,18 +107,8 @@ async fn log_of(client: &Client, name: &PartitionName) -> Result<ExplainedLog, F
         return Err(failure.into());
     }
     let log = explained.log.ok_or_else(|| Failure::NoLeader { partition: name.clone() })?;
-    // A group never reads the markers and the aborted or open messages at the end. The metadata leaves them out.
-    let visible = match explained.paused {
-        true => client
-            .fetch_metadata(&[&name.stream])
-            .await?
-            .streams
-            .first()
-            .and_then(|it| it.partition(name.partition))
-            .cloned(),
-        false => client.fetch_partition_metadata(&name.stream, name.partition).await.ok(),
-    };
-    let visible_end = visible.map(|it| it.high_watermark).filter(|end| !explained.paused || *end > Offset::ZERO);
+    // A group never reads the markers and the aborted or open messages at the end.
+    let visible_end = client.visible_end(&name.stream, name.partition).await?;
     let high_watermark = visible_end.map_or(log.high_watermark, |end| end.max(log.log_start).min(log.high_watermark));
     Ok(ExplainedLog { high_watermark, ..log })
 }

@@ -14,11 +14,12 @@ use liftbridge_client::{
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions::of_stream;
+use crate::commands::transactions::oldest_open_in;
 use crate::failure::{self, Failure};
 use crate::isolation::Isolation;
 use crate::message_columns::MessageColumns;
 use crate::message_view::{KeyView, MessageView};
-use crate::output::{Format, Output};
+use crate::output::{Format, Output, note};
 use crate::values;
 
 /// The most messages that are written before the output is flushed, while more are already available.
@@ -290,7 +291,15 @@ impl SubscribeArguments {
     /// The offset after the newest committed message.
     async fn high_watermark(&self, client: &Client, partition: PartitionId) -> Result<Offset, Failure> {
         match client.fetch_partition_metadata(&self.stream, partition).await {
-            Ok(info) => Ok(info.high_watermark),
+            Ok(info) => {
+                if let Some(open) = oldest_open_in(client, &self.stream, partition).await.and_then(|it| it.first_offset)
+                {
+                    note!(
+                        "partition {partition}: a transaction is open from offset {open}; --follow waits for its end"
+                    );
+                }
+                Ok(info.high_watermark)
+            }
             // A paused partition has no leader, but every broker that keeps it knows its high watermark.
             Err(error @ (PartitionInfoError::NotLeader(_) | PartitionInfoError::Route(RouteError::NoLeader(_)))) => {
                 let metadata = client.fetch_metadata(&[&self.stream]).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, Offset, TransactionInfo, TransactionState};
+use liftbridge_client::{Client, Offset, PartitionId, TransactionInfo, TransactionState};
 use liftbridge_types::duration_text;
 use serde::Serialize;
 use serde_json::json;
@@ -151,4 +151,11 @@ impl TransactionView {
         let line = |(topic, text): (&str, String)| format!("{:<11}{}", topic.to_lowercase(), printable(&text));
         Vec::from_iter(lines.into_iter().map(line)).join("\n")
     }
+}
+
+/// The transaction that holds the readers of a partition back. `None` also if the leader does not say so in time.
+pub(super) async fn oldest_open_in(client: &Client, stream: &str, partition: PartitionId) -> Option<TransactionInfo> {
+    // The leader asks the coordinator for its name.
+    const PATIENCE: Duration = Duration::from_secs(3);
+    tokio::time::timeout(PATIENCE, client.transactions_open_in(stream, partition)).await.ok()?.ok()?.into_iter().next()
 }

@@ -281,6 +281,8 @@ pub struct ExplainedLog {
     pub high_watermark: Offset,
     /// The end of the written records.
     pub log_end: Offset,
+    /// The end of the newest message that a reader of committed messages gets.
+    pub visible_end: Offset,
 }
 
 /// What committing waits for. Its text is for operators.

@@ -51,8 +51,9 @@ impl AdminCalls<'_> {
             // No worker runs for a paused partition. Its log ends where it ended when the files were closed.
             Some(leader) if *leader == self.node.member.id && !agreed_only => {
                 let status = replica.map(|replica| replica.status()).filter(|status| status.state == RunState::Paused);
-                explanation.log = status.map(|PartitionStatus { log_start, high_watermark, log_end, .. }| {
-                    ExplainedLog { log_start, high_watermark, log_end }
+                explanation.log = status.map(|status| {
+                    let PartitionStatus { log_start, high_watermark, log_end, .. } = status;
+                    ExplainedLog { log_start, high_watermark, log_end, visible_end: status.visible_end() }
                 });
             }
             Some(leader) if *leader != self.node.member.id && !agreed_only => {
@@ -114,7 +115,10 @@ impl AdminCalls<'_> {
         let asked = tokio::time::timeout(WORKER_PATIENCE, replica.explain());
         let said = asked.await.map_err(|_| Obstacle::Busy)?.ok_or(Obstacle::NotBegun)?;
         let Explanation { high_watermark, log_end, .. } = said;
-        Ok((ExplainedLog { log_start: status.log_start, high_watermark, log_end }, said))
+        Ok((
+            ExplainedLog { log_start: status.log_start, high_watermark, log_end, visible_end: status.visible_end() },
+            said,
+        ))
     }
 
     /// The address at which clients reach a broker.

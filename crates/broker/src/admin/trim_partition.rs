@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Rejection};
 use liftbridge_partition::{Partition, StartPosition};
@@ -24,7 +24,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// See [`TrimError`].
     pub async fn trim_partition(self, request: Authorized<TrimPartition>) -> Result<Offset, TrimError> {
-        let TrimPartition { stream, partition, before } = request.into_request();
+        let (client, TrimPartition { stream, partition, before }) = request.into_parts();
         if self.broker.is_servers_stream(&stream) {
             return Err(TrimError::Reserved);
         }
@@ -41,20 +41,27 @@ impl AdminCalls<'_> {
             self.resume_to_look_up(&partition).await?;
         }
         let start = first_kept(&replica, before).await?;
-        self.check_decided(&replica, start).await?;
+        self.check_decided(&replica, start, client).await?;
         let command = Command::TrimPartition(metadata::TrimPartition { partition, start });
         self.broker.reach(command).await.map_err(refused)?;
         Ok(replica.status().log_start)
     }
 
-    /// A transaction that commits later must still have all its messages.
-    async fn check_decided(self, replica: &Partition, start: Offset) -> Result<(), TrimError> {
+    /// A transaction that commits later must still have all its messages. The refusal names only the client's own.
+    async fn check_decided(
+        self,
+        replica: &Partition,
+        start: Offset,
+        of_client: Option<Owner>,
+    ) -> Result<(), TrimError> {
         let decided_end = replica.status().decided.decided_end;
         if start <= decided_end {
             return Ok(());
         }
         let name = match replica.open_transactions().first() {
-            Some(oldest) => self.name_of(producer_of(oldest).id, &ListNames::default()).await,
+            Some(oldest) => {
+                self.name_of(producer_of(oldest).id, &ListNames { of_client, ..ListNames::default() }).await
+            }
             None => None,
         };
         Err(TrimError::NotDecided { decided_end, name: name.map(|it| it.name) })

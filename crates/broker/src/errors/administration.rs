@@ -137,7 +137,7 @@ classes!(TrimError, metadata Metadata {
     Self::NoLeader => Unavailable.because("no-leader"),
     Self::NotLeader { .. } => NotLeader.because("not-leader"),
     Self::NotCommitted { .. } => Invalid.because("beyond-end"),
-    Self::NotDecided { .. } => WrongState.because("transaction-open"),
+    Self::NotDecided { .. } => Invalid.because("transaction-open"),
     Self::Lookup(cause) => cause.class(),
 });
 

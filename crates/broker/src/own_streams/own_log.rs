@@ -150,7 +150,7 @@ mod tests {
                     member: None,
                     connection_id: None,
                     owner: None,
-                    producer: None,
+                    transaction: None,
                 },
                 &ada,
             ))

@@ -85,6 +85,10 @@ impl PublishCalls<'_> {
         if target.stream.policy.expects_offsets() || self.broker.is_servers_stream(target.stream.name.as_str()) {
             return Err(TransactionError::Unsupported.into());
         }
+        // It would get a marker for a batch that it refuses.
+        if target.partition.is_readonly() {
+            return Err(PublishError::Readonly { partition: target.id });
+        }
         let replica = self.certain_leader(target).await?;
         let ticket = replica.joins().ticket();
         let join = JoinTransaction {

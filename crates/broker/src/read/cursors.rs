@@ -65,7 +65,7 @@ impl CursorCalls<'_> {
     async fn set_cursor_here(self, set: SetCursor, asked: Asked) -> Result<(), CursorError> {
         let partition = self.home_of(&set.name).await?;
         let extent = self.hear_of_position(&set).await;
-        let joined = match set.producer {
+        let joined = match set.transaction.map(|it| it.producer) {
             Some(producer) => Some(Box::pin(self.join(partition, producer, set.owner.clone())).await?),
             None => None,
         };

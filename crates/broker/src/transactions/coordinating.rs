@@ -51,7 +51,8 @@ impl TransactionCalls<'_> {
         let id = Some(request.producer.id);
         let mut ended = after_markers(&shard, |_| id, |it| it.end(&request, is_whole, spare)).await?;
         if request.dialect == Dialect::Native && !ended.is_complete {
-            ended.is_complete = shard.deferred(|it, ticket| it.await_markers(id, ticket)).await == Ok(Woken::Complete);
+            let woken = shard.apply_deferred(|it, ticket| it.await_markers(id, ticket)).await;
+            ended.is_complete = matches!(woken, Ok((Woken::Complete, _)));
         }
         Ok(ended)
     }
@@ -94,15 +95,18 @@ impl TransactionCalls<'_> {
 /// Makes a request, and repeats it if it had to wait for the markers of a producer. A client would pause far longer.
 async fn after_markers<T>(
     shard: &Shard<Coordinator>,
-    awaited: impl FnOnce(&Coordinator) -> Option<ProducerId>,
+    producer: impl Fn(&Coordinator) -> Option<ProducerId>,
     request: impl Fn(&mut Coordinator) -> Answer<T>,
 ) -> Answer<T> {
-    let (answer, commit) = shard.apply(&request).await.map_err(unavailable)?;
-    if !matches!(answer, Err(TransactionError::Ending)) {
-        return commit.wait().await.map_err(unavailable).and(answer);
+    let ask = |it: &mut Coordinator| (request(it), producer(it).is_some_and(|id| it.is_stored(id)));
+    let mut asked = shard.apply(ask).await.map_err(unavailable)?;
+    if matches!(asked, ((Err(TransactionError::Ending), _), _)) {
+        drop(shard.apply_deferred(|it, ticket| it.await_markers(producer(it), ticket)).await.map_err(unavailable)?);
+        asked = shard.apply(ask).await.map_err(unavailable)?;
     }
-    shard.deferred(|it, ticket| it.await_markers(awaited(it), ticket)).await.map_err(unavailable)?;
-    shard.with(request).await.map_err(unavailable)?
+    // An answer about one name does not wait for the records of others.
+    let ((answer, is_stored), commit) = asked;
+    if is_stored { commit.skip() } else { commit.wait().await }.map_err(unavailable).and(answer)
 }
 
 fn id_of(coordinator: &Coordinator, name: &str) -> Option<ProducerId> {

@@ -6,7 +6,7 @@ use liftbridge_proto::v1;
 use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 use crate::client::Client;
-use crate::cluster::TransactionsClient;
+use crate::cluster::{AdminClient, TransactionsClient};
 use crate::error::{AbortCause, CallError, PartitionName};
 use crate::retry::Patience;
 
@@ -97,6 +97,22 @@ impl Client {
         let request = v1::ListTransactionsRequest { open_in, ..Default::default() };
         let listed = self.router().call_leader((stream, partition), Patience::Full, request, list).await?;
         Ok(listed.transactions.into_iter().map(info).collect())
+    }
+
+    /// The offset after the newest message that a reader of committed messages gets, also of a paused partition. `None`
+    /// if its leader knows no transactions, or has not opened the log.
+    ///
+    /// # Errors
+    /// When there is no such partition, or its leader does not answer.
+    pub async fn visible_end(&self, stream: &str, partition: PartitionId) -> Result<Option<Offset>, CallError> {
+        let request = v1::ExplainPartitionRequest {
+            stream: stream.to_owned(),
+            partition: partition.to_wire(),
+            agreed_only: false,
+        };
+        let call = |mut it: AdminClient, request| async move { it.explain_partition(request).await };
+        let explained = self.router().call_leader((stream, partition), Patience::Brief, request, call).await?;
+        Ok(explained.log.and_then(|log| log.visible_end).map(Offset::new))
     }
 
     /// Aborts the open transaction of a name. Its producer can go on with the next one.

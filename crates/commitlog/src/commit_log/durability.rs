@@ -209,6 +209,7 @@ impl CommitLog {
             log_start,
             high_watermark,
             newest_time: self.newest_time,
+            has_transactions: self.has_transactions(),
         };
         checkpoint.write(self.storage())?;
         self.restore_claims();

@@ -200,6 +200,7 @@ impl CommitLog {
                 log_start: self.log_start(),
                 high_watermark: self.high_watermark.min(self.log_end()),
                 newest_time: self.newest_time,
+                has_transactions: self.has_transactions(),
             };
             checkpoint.write(self.storage())?;
             self.checkpointed = None;

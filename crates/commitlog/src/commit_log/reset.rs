@@ -60,6 +60,7 @@ impl CommitLog {
             log_start: start,
             high_watermark: start,
             newest_time: self.newest_time,
+            has_transactions: self.has_transactions(),
         };
         checkpoint.write(self.storage())?;
         self.checkpointed = None;

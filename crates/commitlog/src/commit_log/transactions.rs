@@ -1,7 +1,7 @@
 //! Keeps the transactions of a log in step with its batches, and writes markers.
 //!
-//! The file `transactions` exists before the first transactional batch. So a log without it is never searched, and
-//! pays nothing for transactions.
+//! The file `transactions` exists before the first transactional batch. If it is lost, the checkpoint or the batches
+//! behind that show it. So a log without transactions is never searched for them.
 
 use std::ops::Range;
 
@@ -55,8 +55,13 @@ impl CommitLog {
     }
 
     #[inline]
+    pub(super) fn has_transactions(&self) -> bool {
+        self.transactions != Stored::Nothing
+    }
+
+    #[inline]
     pub(super) fn with_transactions<T>(&self, change: impl FnOnce(&mut Transactions) -> T) -> Option<T> {
-        if self.transactions == Stored::Nothing { None } else { self.shared.transactions.write().as_mut().map(change) }
+        if self.has_transactions() { self.shared.transactions.write().as_mut().map(change) } else { None }
     }
 
     /// Call this before batches are appended.

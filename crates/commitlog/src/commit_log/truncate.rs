@@ -150,6 +150,7 @@ impl CommitLog {
             log_start: self.log_start().min(recovery_offset),
             high_watermark: self.high_watermark.min(recovery_offset),
             newest_time: self.newest_time,
+            has_transactions: self.has_transactions(),
         };
         checkpoint.write(self.storage())?;
         self.checkpointed = None;

@@ -215,15 +215,30 @@ fn messages_whose_marker_is_damaged_count_as_damaged_until_it_is_repaired() {
 }
 
 #[test]
-fn outcomes_need_no_key_and_are_unknown_without_the_file() {
+fn outcomes_need_no_key() {
     let mut rig = Rig::new(true);
     rig.write(Some(7), 0);
     rig.end(7, false);
     rig.commit_all();
     let aborted = &rig.batches()[0];
     assert_eq!(Rehearsal::of(&rig.storage).unwrap().view().outcome_of(aborted), BatchOutcome::Aborted);
-    let rig = rig.reopened(|storage| _ = small_file::remove(storage, file_names::TRANSACTIONS));
-    assert_eq!(rig.log.view().outcome_of(aborted), BatchOutcome::Unknown);
+}
+
+#[test]
+fn a_transaction_is_aborted_whole_after_its_file_is_lost() {
+    for (has_checkpoint, later) in [(false, 0), (true, 0), (false, 20)] {
+        let mut rig = Rig::new(false);
+        rig.write(Some(7), 0);
+        (0..later).for_each(|key| rig.write(None, key));
+        rig.commit_all();
+        if has_checkpoint {
+            rig.log.checkpoint(rig.log.log_end()).unwrap();
+        }
+        let mut rig = rig.reopened(|storage| _ = small_file::remove(storage, file_names::TRANSACTIONS));
+        rig.end(7, false);
+        rig.commit_all();
+        assert_eq!(rig.read(), Vec::from_iter(1..=u64::from(later)));
+    }
 }
 
 #[test]

@@ -96,6 +96,7 @@ pub(super) fn follow(
 /// member has done that work or is doing it, so the transaction must not commit.
 pub(super) fn in_transaction(
     set: &SetCursor,
+    present: Option<Cursor>,
     next: Option<Cursor>,
     around: &Circumstances<'_>,
 ) -> Result<Cursor, CursorError> {
@@ -104,8 +105,11 @@ pub(super) fn in_transaction(
         let (member, partition) = (set.member.as_ref()?, PartitionId::from_wire(set.name.partition)?);
         Some(around.group?.assignment.reader(&set.name.stream, partition) == Some(&member.consumer))
     };
-    let stays = || CursorError::GroupStays { group: group.unwrap_or_default().to_owned() };
-    next.filter(|_| group.is_none() || reads() == Some(true)).ok_or_else(stays)
+    let stays = || CursorError::GroupStays { group: group.unwrap_or(&set.name.cursor).to_owned() };
+    // The partition may have gone to another member and come back, between two heartbeats.
+    let first = set.transaction.and_then(|it| it.first_offset);
+    let repeats_work = present.zip(first).is_some_and(|(present, first)| next_behind(present.position) > first);
+    next.filter(|_| !repeats_work && (group.is_none() || reads() == Some(true))).ok_or_else(stays)
 }
 
 fn check_member(group: &str, member: &GroupReader, around: &Circumstances<'_>) -> Result<(), CursorError> {
@@ -178,7 +182,7 @@ mod tests {
             member: None,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         let around = Circumstances { agreed: LogIndex::new(20), stream: Some(STREAM), group };
         follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &around)

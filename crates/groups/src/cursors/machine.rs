@@ -257,7 +257,7 @@ impl Cursors {
         };
         if let Some(transaction) = transaction {
             let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
-            let next = group_position::in_transaction(set, next, around)?;
+            let next = group_position::in_transaction(set, present, next, around)?;
             let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
             return self.store(key, Value { cursor, pending }, owner.as_ref());
         }

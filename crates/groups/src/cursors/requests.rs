@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
+use liftbridge_partition::Producer;
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::record::{clients_key, key, partition_of};
@@ -94,8 +95,17 @@ pub struct SetCursor {
     pub connection_id: Option<ConnectionId>,
     /// The owner of the cursor if it is new. The broker takes it from the gate, whatever is given here.
     pub owner: Option<Owner>,
-    /// With it, the position counts only if this producer's open transaction commits.
-    pub producer: Option<liftbridge_partition::Producer>,
+    /// With it, the position counts only if that transaction commits.
+    pub transaction: Option<InTransaction>,
+}
+
+/// The transaction of a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InTransaction {
+    /// Its producer.
+    pub producer: Producer,
+    /// The first message whose result it has, if the client says so.
+    pub first_offset: Option<Offset>,
 }
 
 /// A request for the position of a cursor.

@@ -58,6 +58,8 @@ pub struct Consumer {
     pub(super) revoking: BTreeMap<Partition, i32>,
     /// The partitions that it should have in the group's epoch.
     pub target: BTreeSet<Partition>,
+    /// Since its last heartbeat, another member with its pattern has found streams with higher ids than this one.
+    pub(super) unseen_after: Option<i64>,
     pub(super) heard_at: Millis,
     /// Since when the group waits for it to give up partitions, or to join again.
     pub(super) awaited_since: Option<Millis>,
@@ -159,6 +161,11 @@ impl Profile {
     /// The topics that it names, and those that match its pattern.
     pub(super) fn topic_names(&self) -> BTreeSet<&str> {
         self.names.iter().chain(self.topics.iter().map(|topic| &topic.name)).map(String::as_str).collect()
+    }
+
+    /// The ids of the streams that it has only by its pattern.
+    pub(super) fn matches(&self) -> impl Iterator<Item = i64> {
+        self.topics.iter().filter(|topic| self.names.binary_search(&topic.name).is_err()).map(|topic| topic.stream_id)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -80,12 +80,36 @@ impl Consumers {
         (counts.values().map(|count| *count as usize).sum::<usize>() + others.count()) * ELEMENT_BYTES
     }
 
+    /// The streams that any member has found by this pattern.
+    fn matches_of(&self, pattern: &str) -> BTreeSet<i64> {
+        self.profiles().filter(|it| it.pattern == pattern).flat_map(Profile::matches).collect()
+    }
+
+    /// Keeps a share of the new topics in a profile for each member with its pattern. Otherwise the first member would
+    /// get all their partitions, only to give most of them up. Each member's next heartbeat decides what it may see.
+    pub(super) fn share_new_matches(&mut self, profile: &Profile) {
+        let Some(newest) = profile.matches().max() else { return };
+        let last_seen = self.matches_of(&profile.pattern).pop_last().unwrap_or(-1);
+        if newest > last_seen {
+            for member in self.members.values_mut().filter(|it| it.profile.pattern == profile.pattern) {
+                member.unseen_after.get_or_insert(last_seen);
+            }
+        }
+    }
+
     /// Computes the targets from those so far. Returns whether one has changed.
     pub(super) fn retarget(&mut self) -> bool {
         let topics = newest_topics(self.profiles());
         let counts = partition_counts(&topics);
         let ids = |it: &Profile| it.topic_names().iter().filter_map(|name| Some(topics.get(name)?.stream_id)).collect();
-        let read = BTreeMap::from_iter(self.members.values().map(|member| (member.slot, ids(&member.profile))));
+        let mut read: BTreeMap<_, BTreeSet<_>> = self.members.values().map(|it| (it.slot, ids(&it.profile))).collect();
+        let mut by_pattern = BTreeMap::new();
+        for (member, ids) in self.members.values().zip(read.values_mut()) {
+            let Some(last_seen) = member.unseen_after else { continue };
+            let pattern = member.profile.pattern.as_str();
+            let matches = by_pattern.entry(pattern).or_insert_with(|| self.matches_of(pattern));
+            ids.extend(matches.iter().rev().take_while(|id| **id > last_seen));
+        }
         let assignment = match self.assignor() {
             RANGE => assign_ranges(&read, &counts),
             _ => assign(&read, |id| counts.get(id).copied().unwrap_or(0), &self.targets(&counts)),

@@ -109,6 +109,13 @@ impl Group {
             AWAY_EPOCH => self.keep_for_next_process(slot, step),
             _ if beat.has_epoch_of(member) => {
                 let profile = beat.profile(&request.member_id, member.profile.clone(), catalog);
+                if profile.topics != member.profile.topics {
+                    let deleted = member.profile.topics.iter().filter(|topic| catalog.find(&topic.name).is_none());
+                    let deleted = BTreeSet::from_iter(deleted.map(|topic| topic.stream_id));
+                    if !deleted.is_empty() {
+                        self.forget_streams(&deleted, step);
+                    }
+                }
                 return self.answer(slot, profile, beat, step);
             }
             _ => return Err(ErrorCode::FENCED_MEMBER_EPOCH),

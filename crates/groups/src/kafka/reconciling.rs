@@ -48,6 +48,9 @@ impl Group {
     fn set_profile(&mut self, slot: i32, profile: Profile, step: &mut Step<'_>) -> Result<bool, ErrorCode> {
         let before = self.consumers.members.get(&slot).map(|member| &member.profile);
         if before == Some(&profile) {
+            if self.consumers.at(slot).unseen_after.take().is_some() {
+                self.renew_targets(step);
+            }
             return Ok(false);
         }
         let asks_for_the_same = before.is_some_and(|it| it.names == profile.names && it.pattern == profile.pattern);
@@ -60,8 +63,9 @@ impl Group {
         if was_classic {
             self.become_consumer_group(step);
         }
+        self.consumers.share_new_matches(&profile);
         let member = self.consumers.members.entry(slot).or_default();
-        (member.slot, member.profile, member.held) = (slot, profile, held);
+        (member.slot, member.profile, member.held, member.unseen_after) = (slot, profile, held, None);
         if self.consumers.retarget() || !asks_for_the_same || was_classic {
             self.raise_epoch(step);
         }
@@ -84,6 +88,26 @@ impl Group {
             self.take_stock();
         }
         Ok(())
+    }
+
+    /// Takes deleted streams from all members at once. Otherwise other partitions would move away from the members that
+    /// still count them, and then back.
+    pub(super) fn forget_streams(&mut self, ids: &BTreeSet<i64>, step: &mut Step<'_>) {
+        for slot in Vec::from_iter(self.consumers.members.keys().copied()) {
+            let Consumer { profile, held, .. } = self.consumers.at(slot);
+            if profile.topics.extract_if(.., |topic| ids.contains(&topic.stream_id)).count() > 0 {
+                held.bytes = profile.memory_bytes();
+                self.write_consumer(slot, step);
+            }
+        }
+        self.renew_targets(step);
+    }
+
+    fn renew_targets(&mut self, step: &mut Step<'_>) {
+        if self.consumers.retarget() {
+            self.raise_epoch(step);
+        }
+        self.take_stock();
     }
 
     pub(super) fn remove_consumers(&mut self, step: &mut Step<'_>, goes: impl Fn(&Consumer) -> bool) {

@@ -184,7 +184,7 @@ async fn move_own_group(
             member: None,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         });
     }
     for set in moves.into_iter().filter(|_| !wanted.preview) {

@@ -3,8 +3,8 @@
 
 use liftbridge_auth::Owner;
 use liftbridge_broker::{
-    CursorError, CursorName, FetchCursor, FoundCursor, GroupReader, LogIndex, MetadataUnavailable, PublishError,
-    QueuedOutcome, SetCursor,
+    CursorError, CursorName, FetchCursor, FoundCursor, GroupReader, InTransaction, LogIndex, MetadataUnavailable,
+    PublishError, QueuedOutcome, SetCursor,
 };
 use liftbridge_proto::v1::cursor_refusal::Reason;
 use liftbridge_proto::v1::fetch_cursor_answer::Answer as WireFetched;
@@ -24,7 +24,7 @@ const ANSWER: Malformed = Malformed { field: "answer" };
 
 /// The wire form of a request to set a cursor. `known` is the id of the stream that has the name now.
 pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::ForwardedSetCursor {
-    let SetCursor { name, position, stream, reset, member, connection_id: _, owner, producer } = set;
+    let SetCursor { name, position, stream, reset, member, connection_id: _, owner, transaction } = set;
     let request = api::SetCursorRequest {
         stream: name.stream,
         partition: name.partition,
@@ -33,7 +33,8 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
         stream_id: stream.map_or(0, StreamId::get),
         reset,
         consumer: member.as_ref().map(consumer),
-        producer: producer.map(|it| api::ProducerStamp {
+        first_offset: transaction.and_then(|it| it.first_offset).map(Offset::get),
+        producer: transaction.map(|it| it.producer).map(|it| api::ProducerStamp {
             id: it.id.get(),
             epoch: it.epoch.get().into(),
             ..Default::default()
@@ -47,6 +48,8 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
 pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Option<StreamId>), Malformed> {
     let request = wire.request.ok_or(REQUEST)?;
     let producer = request.producer.map(|it| v1::TransactionalProducer { id: it.id, epoch: it.epoch });
+    let producer = producer.map(Some).map(transactions::producer).transpose()?;
+    let first_offset = request.first_offset.map(Offset::new);
     let set = SetCursor {
         name: cursor_name(request.cursor_id, request.stream, request.partition)?,
         position: request.offset,
@@ -55,7 +58,7 @@ pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Opt
         member: group_reader(request.consumer)?,
         connection_id: None,
         owner: Owner::parse(&wire.owner),
-        producer: producer.map(Some).map(transactions::producer).transpose()?,
+        transaction: producer.map(|producer| InTransaction { producer, first_offset }),
     };
     Ok((set, stream_id(wire.known_stream_id)))
 }
@@ -255,7 +258,8 @@ mod tests {
             let fetch = FetchCursor { name: name.clone(), reader: member.clone(), connection_id: None };
             let owner = reset.then(|| Owner::user("ada"));
             let producer = transactions::producer(reset.then_some(v1::TransactionalProducer { id: 9, epoch: 2 })).ok();
-            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner, producer };
+            let transaction = producer.map(|producer| InTransaction { producer, first_offset: Some(Offset::new(4)) });
+            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner, transaction };
             let arrived = set_cursor(wire_set_cursor(set.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (set, id)));
             let arrived = fetch_cursor(wire_fetch_cursor(fetch.clone(), id)).unwrap();

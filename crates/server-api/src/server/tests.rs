@@ -302,7 +302,10 @@ async fn people_who_run_the_cluster_are_answered_on_the_same_listener() {
     assert_eq!((status.members.len(), status.counts), (1, Some(counts)));
     let explain = |stream: &str| v1::ExplainPartitionRequest { stream: stream.to_owned(), ..Default::default() };
     let explained = admin.explain_partition(explain("foo")).await.unwrap().into_inner();
-    assert_eq!((explained.leader.as_str(), explained.log), ("a", Some(v1::ExplainedLog::default())));
+    assert_eq!(
+        (explained.leader.as_str(), explained.log),
+        ("a", Some(v1::ExplainedLog { visible_end: Some(0), ..Default::default() }))
+    );
     assert_eq!(explained.waits_for, [""; 0]);
     check(admin.explain_partition(explain("bar")).await, Code::NotFound, "partition not found");
     let prefer = |stream: &str, leader: &str| v1::PreferLeaderRequest {

@@ -71,6 +71,7 @@ impl Rig {
     fn write(&mut self) -> usize {
         let records = std::mem::take(&mut self.machine.effects.records);
         self.log.extend(records.iter().cloned().map(|Message { key, value, .. }| (key.unwrap(), value)));
+        self.machine.on_committed();
         records.len()
     }
 
@@ -189,4 +190,24 @@ fn a_record_keeps_its_bytes() {
     let head = b"\x04job\x09user:ada\x03";
     let value = [&head[..], &producer, &producer, &timeout, &zero, &one, &[1, 0], &zero, &[2], &one, &[0; 6]].concat();
     assert_eq!(Vec::from_iter(rig.log), [(Bytes::from_static(&[0, 0, 0, 1]), value.into())]);
+}
+
+#[test]
+fn the_partitions_of_the_last_transaction_join_with_one_record_that_outlasts_its_coordinator() {
+    for (fails_over, marked) in [(false, vec![1, 2]), (true, vec![1, 2, 3])] {
+        let (mut rig, first) = Rig::begun();
+        assert_eq!((rig.join(first, 2), rig.write(), rig.join(first, 3), rig.write()), (Ok(1), 1, Ok(1), 1));
+        let next = rig.end(first, Commit, Dialect::Native, true).unwrap().next;
+        rig.complete();
+        rig.write();
+        assert_eq!((rig.join(next, 1), rig.machine.is_stored(next.id), rig.write()), (Ok(2), false, 1));
+        rig.open("other", None).unwrap();
+        assert_eq!((rig.join(next, 2), rig.machine.is_stored(next.id)), (Ok(2), true));
+        if fails_over {
+            rig.fail_over();
+        }
+        rig.end(next, Commit, Dialect::Native, true).unwrap();
+        rig.fail_over();
+        assert_eq!(rig.machine.named("job").unwrap().participants, marked.into_iter().map(participant).collect());
+    }
 }

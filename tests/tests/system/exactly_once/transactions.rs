@@ -56,11 +56,7 @@ impl Writer {
             vec![v1::LastMessage { stream: self.stream.into(), partition: 0, sequence: self.count - 1 }];
         let (name, producer) = (self.name.clone(), Some(self.producer));
         let request = v1::EndTransactionRequest { name, producer, commit, last_messages };
-        let end = async || {
-            let ended = self.calls.end_transaction(request.clone()).await?;
-            if ended.get_ref().visible { Ok(ended) } else { Err(Status::unavailable("no marker yet")) }
-        };
-        let ended = answer(end).await;
+        let ended = end_visibly(&mut self.calls, request).await;
         (self.producer, self.count) = (ended.next.unwrap(), 0);
         ended
     }
@@ -70,8 +66,20 @@ impl Writer {
     }
 }
 
+/// Repeats the request until all markers are committed.
+pub(crate) async fn end_visibly(
+    calls: &mut TransactionsClient<Channel>,
+    request: v1::EndTransactionRequest,
+) -> v1::EndTransactionResponse {
+    let end = async || {
+        let ended = calls.end_transaction(request.clone()).await?;
+        if ended.get_ref().visible { Ok(ended) } else { Err(Status::unavailable("no marker yet")) }
+    };
+    answer(end).await
+}
+
 /// Repeats a call after `UNAVAILABLE`, as clients must.
-async fn answer<T>(mut call: impl AsyncFnMut() -> Result<Response<T>, Status>) -> T {
+pub(crate) async fn answer<T>(mut call: impl AsyncFnMut() -> Result<Response<T>, Status>) -> T {
     let answered = async {
         loop {
             match call().await {
@@ -144,7 +152,7 @@ async fn an_operator_finds_and_aborts_the_transaction_that_holds_a_partition_bac
         v1::TrimPartitionRequest { stream: STREAM.into(), partition: 0, before }
     };
     let refusal = "the transaction `billing` is open from offset 1: remove less, or wait for its end";
-    api::assert_refused(operator.trim_partition(trim(2)).await, Code::FailedPrecondition, refusal);
+    api::assert_refused(operator.trim_partition(trim(2)).await, Code::InvalidArgument, refusal);
     operator.trim_partition(trim(1)).await.unwrap();
 
     writer.calls.abort_transaction(v1::TransactionalNameRequest { name: "billing".into() }).await.unwrap();

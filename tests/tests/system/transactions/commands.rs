@@ -15,6 +15,7 @@ async fn an_operator_finds_and_aborts_the_transaction_that_holds_readers_back() 
     site.run("publish orders behind --partition 0").await;
     assert_eq!(site.values("orders").await, [""; 0]);
     assert_says(&site.run("partitions explain orders 0").await, &["wait at offset 0 for transaction `billing`"]);
+    assert_says(&run(&site.server, "subscribe orders").await.stderr, &["a transaction is open from offset 0"]);
     assert_says(&site.run("transactions describe billing").await, &["open", "0 of orders"]);
     assert_eq!(site.json("transactions list").await[0]["state"], "open");
     assert_eq!(site.json("transactions list --older-than 1h").await, serde_json::json!([]));
@@ -80,4 +81,15 @@ async fn the_files_and_the_backup_of_an_encrypted_tiered_stream_have_only_commit
     for isolation in ["read_committed", "read_uncommitted"] {
         assert_eq!(site.values(&format!("old-orders --isolation {isolation}")).await, ["a", "b"]);
     }
+}
+
+#[tokio::test]
+async fn a_group_that_is_moved_to_the_end_of_a_paused_partition_gets_all_of_an_open_transaction() {
+    let site = Site::start().await;
+    let mut producer = site.producer("billing").await;
+    let _open = site.written(&mut producer, "open").await;
+    site.run("streams pause orders").await;
+    site.run("groups seek late --stream orders --to new --yes").await;
+    let position = site.client.fetch_group_position("late", "orders", PartitionId::default()).await.unwrap();
+    assert_eq!(position.map(|next| next.get()), Some(0));
 }

@@ -34,6 +34,11 @@ async fn no_position_passes_a_message_whose_result_was_aborted() {
     drop(next(&mut source).await);
     producer.begin().abort_with(&mut source).await.unwrap();
 
+    // The program opens its name again, and keeps its consumer.
+    producer.begin().publish("invoices", next(&mut source).await).await.unwrap();
+    let mut producer = site.producer("one").await;
+    assert_eq!(commit(&mut producer, next(&mut source).await, &mut source).await, Err(TransactionError::AfterAbort));
+
     // Another process takes the member's place while it works on `b`.
     let stale = next(&mut source).await;
     let (mut other_producer, mut other) = (site.producer("other").await, join(&site.client, "one").await);

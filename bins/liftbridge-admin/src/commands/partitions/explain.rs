@@ -6,7 +6,7 @@ use liftbridge_client::{Client, ExplainedPartition, ExplainedReplica, PartitionI
 use serde::Serialize;
 
 use crate::commands::partitions::ids_text;
-use crate::commands::transactions::TransactionView;
+use crate::commands::transactions::{TransactionView, oldest_open_in};
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
 use crate::storage_view::StorageView;
@@ -14,8 +14,6 @@ use crate::values;
 
 /// How long the leader may take to tell how long it keeps message ids.
 const IDS_PATIENCE: Duration = Duration::from_secs(1);
-/// The leader asks the coordinator for the name of a transaction.
-const TRANSACTIONS_PATIENCE: Duration = Duration::from_secs(3);
 const TIERS_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
@@ -110,8 +108,7 @@ pub(in crate::commands) async fn explain_one(
         view.short_window = known.as_ref().map(ids_text);
     }
     if view.log_end.is_some() && !view.paused {
-        let open = tokio::time::timeout(TRANSACTIONS_PATIENCE, client.transactions_open_in(stream, partition)).await;
-        view.held_by = open.ok().and_then(|open| open.ok()?.into_iter().next()).map(TransactionView::of);
+        view.held_by = oldest_open_in(client, stream, partition).await.map(TransactionView::of);
     }
     // Older servers do not know this call.
     let tiers = tokio::time::timeout(TIERS_PATIENCE, client.archive().explain(stream, partition)).await;

@@ -3,9 +3,10 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-use liftbridge_client::{Client, RoundRobin, Transaction};
+use liftbridge_client::{AbortCause, Client, RoundRobin, Transaction, TransactionError};
 use serde::Serialize;
 use tokio::signal::ctrl_c;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::publish::PublishArguments;
@@ -39,7 +40,7 @@ pub(super) async fn run(
     let sent = tokio::select! {
         // Ctrl-C also ends the program that writes into a pipe. That end of the input must not commit.
         biased;
-        Ok(()) = ctrl_c() => Err(Failure::Interrupted),
+        Ok(()) = stop_signal() => Err(Failure::Interrupted),
         sent = send_all(arguments, input, &mut transaction) => sent,
     };
     let stored = match sent {
@@ -49,18 +50,33 @@ pub(super) async fn run(
                 committed => committed.map(|_| view).map_err(Failure::from),
             },
             () = sleep(arguments.transaction_timeout + OUTCOME_PATIENCE) => return Err(Failure::CommitUnknown { name }),
-            Ok(()) = ctrl_c() => return Err(Failure::CommitUnknown { name }),
+            Ok(()) = stop_signal() => return Err(Failure::CommitUnknown { name }),
         },
         Err(failure) => {
             // Without a commit it is aborted in any case.
-            let _ = transaction.abort().await;
+            tokio::select! { _ = transaction.abort() => {}, Ok(()) = stop_signal() => {} }
             Err(failure)
         }
     };
     let seconds = started.elapsed().as_secs_f64();
     let _ = timeout(DELETION_PATIENCE, client.delete_transactional_name(&name)).await;
-    let view = CommittedView { seconds, ..stored.inspect_err(|_| note!("nothing was published"))? };
+    let view = CommittedView { seconds, ..stored.inspect_err(explain)? };
     output.result(&view, || format!("committed {} messages, {} bytes in {seconds:.3} s", view.published, view.bytes))
+}
+
+/// Ctrl-C, or the signal of `timeout`, systemd and Docker. Without an abort, readers would wait for the time-out.
+async fn stop_signal() -> std::io::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! { interrupted = ctrl_c() => interrupted, _ = terminate.recv() => Ok(()) }
+}
+
+fn explain(failure: &Failure) {
+    match failure {
+        Failure::Transaction(TransactionError::Aborted(AbortCause::TimedOut)) => {
+            note!("nothing was published; --transaction-timeout allows more time");
+        }
+        _ => note!("nothing was published"),
+    }
 }
 
 async fn send_all(

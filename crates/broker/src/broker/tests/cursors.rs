@@ -29,7 +29,7 @@ pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position:
             member: None,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         }))
         .await
 }
@@ -47,7 +47,7 @@ async fn reset(broker: &Broker, position: i64) -> Result<(), CursorError> {
             member: None,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         }))
         .await
 }
@@ -193,7 +193,7 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
             member: None,
             connection_id,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         broker.cursors().set_cursor(Authorized::internal(set)).await
     };
@@ -216,7 +216,7 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
         member: None,
         connection_id: None,
         owner: None,
-        producer: None,
+        transaction: None,
     };
     let asks_here = broker.cursors().set_cursor_for_another(passed_on, None).await;
     assert!(matches!(asks_here, Err(CursorError::NotLeader { .. })), "its connection is not known: {asks_here:?}");
@@ -293,7 +293,7 @@ async fn a_late_commit_does_not_count_in_the_next_stream_of_that_name() {
                 member: None,
                 connection_id: None,
                 owner: None,
-                producer: None,
+                transaction: None,
             }))
             .await
             .unwrap();

@@ -37,7 +37,7 @@ impl CursorCalls<'_> {
     pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
         let set = SetCursor { owner: request.owner().cloned(), ..request.into_request() };
         // An older keeper would take the position for a plain one.
-        if set.producer.is_some() && !self.broker.transactions().are_on() {
+        if set.transaction.is_some() && !self.broker.transactions().are_on() {
             return Err(CursorError::Publish(TransactionError::LevelNotReached.into()));
         }
         self.check_partition(&set).await?;

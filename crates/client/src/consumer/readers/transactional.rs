@@ -9,6 +9,7 @@ use tonic::Code;
 
 use crate::consumer::Consumer;
 use crate::consumer::readers::{AT_ONCE, PartitionKey, Reader};
+use crate::cursors::InTransaction;
 use crate::error::{ConsumerError, CursorError, PartitionName, TransactionError};
 use crate::retry::Patience;
 
@@ -26,11 +27,11 @@ pub(super) struct Uncommitted {
 impl Consumer {
     /// Checks that the positions may be part of a transaction. `aborted_at` is the time of the producer's last abort.
     /// The messages count as aborted until the commit is known, because the caller may be cancelled.
-    pub(crate) fn enter_transaction(&mut self, aborted_at: Option<Instant>) -> Result<(), TransactionError> {
+    pub(crate) fn enter_transaction(&mut self, aborted_at: Instant) -> Result<(), TransactionError> {
         let checked = match &self.readers.uncommitted {
             _ if self.options.commit_interval.is_some() => Err(TransactionError::CommitsByItself),
             Uncommitted { lost: Some(lost), .. } => Err(TransactionError::Revoked(lost.clone())),
-            Uncommitted { since: since @ Some(_), are_void, .. } if *are_void || *since <= aborted_at => {
+            Uncommitted { since: Some(since), are_void, .. } if *are_void || *since <= aborted_at => {
                 Err(TransactionError::AfterAbort)
             }
             _ => Ok(()),
@@ -64,11 +65,7 @@ impl Consumer {
             CursorError::Call(call) if call.code == Code::AlreadyExists => TransactionError::Revoked(key.name()),
             error => TransactionError::Position(ConsumerError::Commit { partition: key.name(), error }),
         };
-        // The server checks which member has the partition now. Another one may have had it between two heartbeats.
-        let stored = client.find_group_position(self.membership.group(), place, Some(member.clone()), Patience::Full);
-        if stored.await.map_err(refused)?.next > reader.first_uncommitted {
-            return Err(TransactionError::Revoked(key.name()));
-        }
+        let transaction = InTransaction { stamp: transaction, first_offset: reader.first_uncommitted };
         let (next, stream_id) = (reader.processed.unwrap_or_default(), reader.stream_id);
         client
             .commit_group_position(member, place, next, stream_id, Some(transaction), Patience::Full)

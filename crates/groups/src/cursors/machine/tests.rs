@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 
 use liftbridge_metadata_raft::{Assignment, CoordinatorReports, Group, GroupMember};
-use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Message, Timestamp};
+use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Message, StreamName, Timestamp};
 
 use super::*;
+use crate::cursors::InTransaction;
 
 const STREAM: StreamId = StreamId::new(3);
 const AGREED: LogIndex = LogIndex::new(20);
@@ -63,7 +64,7 @@ fn commit(
         member,
         connection_id: None,
         owner: None,
-        producer: None,
+        transaction: None,
     };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
     keeper.set(&set, None, Some(&extent), &around(Some(members)))?;
@@ -86,7 +87,7 @@ fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if
             member,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         keeper.set(&set, None, None, &around).unwrap();
     }
@@ -124,7 +125,7 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         member: None,
         connection_id: None,
         owner: None,
-        producer: None,
+        transaction: None,
     };
     assert_eq!(keeper.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
     assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
@@ -146,7 +147,7 @@ fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one()
             member,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         keeper.set(&set, None, None, &anew).unwrap();
         store(&mut keeper)
@@ -166,7 +167,7 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
         member,
         connection_id: None,
         owner: None,
-        producer: None,
+        transaction: None,
     };
     let transaction = Transaction { producer: Default::default(), serial: 2 };
     let marker = |serial, outcome| Marker { producer: transaction.producer, serial, outcome };
@@ -188,4 +189,30 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
         let refused = keeper.set(&unassigned, Some(transaction), None, &around(Some(&members)));
         assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
     }
+}
+
+#[test]
+fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed() {
+    let mut members = group(&[("a", 5)]);
+    members.assignment.insert(StreamName::new("orders").unwrap(), vec![ConsumerId::new("a").unwrap()]);
+    let (mut keeper, around) = (Cursors::new(PartitionId::default()), around(Some(&members)));
+    let mut set = |position, first: Option<u64>| {
+        let producer = Default::default();
+        let transaction = first.map(|first| InTransaction { producer, first_offset: Some(Offset::new(first)) });
+        let (name, member) = (name(), Some(by("a", 12)));
+        let set = SetCursor {
+            name,
+            position,
+            stream: None,
+            reset: false,
+            member,
+            connection_id: None,
+            owner: None,
+            transaction,
+        };
+        keeper.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &around)
+    };
+    set(5, None).unwrap();
+    assert_eq!(set(9, Some(5)), Err(CursorError::GroupStays { group: "g".to_owned() }));
+    assert_eq!((set(9, Some(6)), set(9, Some(6))), (Ok(()), Ok(())));
 }

@@ -104,6 +104,48 @@ fn range_gives_a_member_the_same_numbers_of_each_topic() {
     assert_eq!(numbers[2..], [[0, 0], [1, 1]]);
 }
 
+/// The topics that exist, with two partitions each.
+struct Only<'a>(&'a str);
+
+impl Catalog for Only<'_> {
+    fn find(&self, name: &str) -> Option<Topic> {
+        Topics(2).find(name).filter(|_| self.0.contains(name))
+    }
+
+    fn is_visible(&self, _name: &str) -> bool {
+        true
+    }
+}
+
+impl Groups {
+    /// The stream of each partition that a member gets, if its pattern finds the `visible` ones of these topics.
+    fn hear_pattern(&mut self, id: &str, existing: &str, visible: &str) -> Vec<i64> {
+        let epoch = self.get(GROUP).and_then(|group| group.consumers.with_id(id)).map_or(0, |member| member.epoch);
+        let mut beat = Beat { matching: visible.chars().map(String::from).collect(), ..full(id, epoch, &[]) };
+        (beat.request.subscribed_topic_names, beat.request.subscribed_topic_regex) = (None, Some(".".to_owned()));
+        let heard = self.consumer_heartbeat(&beat, &Only(existing)).unwrap();
+        heard.assigned.unwrap().iter().map(|partition| partition.stream_id).collect()
+    }
+}
+
+#[test]
+fn new_and_deleted_topics_of_a_pattern_take_one_epoch_each() {
+    let mut groups = Groups::new(rules(), 0);
+    for (topics, streams, epoch) in [("", vec![], 2), ("ab", vec![0, 1], 3), ("b", vec![1], 4)] {
+        for id in ["x", "y"] {
+            assert_eq!(groups.hear_pattern(id, topics, topics), streams);
+        }
+        assert_eq!(groups.get(GROUP).unwrap().generation, epoch);
+    }
+}
+
+#[test]
+fn a_member_gets_no_share_of_a_new_topic_that_it_may_not_see() {
+    let mut groups = Groups::new(rules(), 0);
+    let beats = [("y", ""), ("x", "a"), ("y", ""), ("x", "a")];
+    assert_eq!(beats.map(|(id, visible)| groups.hear_pattern(id, "a", visible).len()), [0, 1, 0, 2]);
+}
+
 #[test]
 fn a_refused_join_changes_nothing() {
     assert!([full("", 0, &[]), full("x", 0, &[1]), full("x", -2, &[])].iter().all(|it| it.broken_rule().is_some()));

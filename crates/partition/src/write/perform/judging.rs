@@ -136,7 +136,7 @@ fn judge_by_transaction(claims: &Claims, log: &CommitLog) -> Option<Verdict> {
     let stamp = claims.stamp.filter(|_| claims.is_transactional)?;
     let last = log.transaction_of(stamp.producer.get()).filter(|open| open.epoch == stamp.epoch.get())?.last_sequence;
     Some(match stamp.sequence.is_after(last) {
-        true if stamp.after == Some(last) => Verdict::Store,
+        true if stamp.after.map_or(stamp.sequence == last.plus(1), |after| after == last) => Verdict::Store,
         true => Verdict::OutOfSequence { last },
         false => Verdict::Forgotten { last },
     })

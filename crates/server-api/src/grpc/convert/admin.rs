@@ -207,7 +207,8 @@ pub(crate) fn explained_partition(explained: PartitionExplanation) -> v1::Explai
         readonly: explained.readonly,
         in_sync_min: count(explained.in_sync_min),
         replicas: explained.replicas.iter().map(explained_replica).collect(),
-        log: explained.log.map(|ExplainedLog { log_start, high_watermark, log_end }| v1::ExplainedLog {
+        log: explained.log.map(|ExplainedLog { log_start, high_watermark, log_end, visible_end }| v1::ExplainedLog {
+            visible_end: Some(visible_end.get()),
             log_start: log_start.get(),
             high_watermark: high_watermark.get(),
             log_end: log_end.get(),

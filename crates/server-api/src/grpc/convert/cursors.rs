@@ -1,8 +1,8 @@
 //! Converts cursors.
 
-use liftbridge_broker::{ConnectionId, CursorName, FetchCursor, FoundCursor, SetCursor};
+use liftbridge_broker::{ConnectionId, CursorName, FetchCursor, FoundCursor, InTransaction, SetCursor};
 use liftbridge_proto::api;
-use liftbridge_types::StreamId;
+use liftbridge_types::{Offset, StreamId};
 
 use super::InvalidRequest;
 use super::publish::stamp;
@@ -16,7 +16,8 @@ pub(crate) fn set_cursor(
     let stream = Some(wire.stream_id).filter(|id| *id != 0).map(StreamId::new);
     let member = group_reader(wire.consumer.as_ref())?;
     let name = name(wire.stream, wire.partition, wire.cursor_id)?;
-    let producer = stamp(wire.producer)?.map(Into::into);
+    let first_offset = wire.first_offset.map(Offset::new);
+    let transaction = stamp(wire.producer)?.map(|stamp| InTransaction { producer: stamp.into(), first_offset });
     Ok(SetCursor {
         name,
         position: wire.offset,
@@ -25,7 +26,7 @@ pub(crate) fn set_cursor(
         member,
         connection_id,
         owner: None,
-        producer,
+        transaction,
     })
 }
 

@@ -2,7 +2,7 @@
 
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{
-    AppendBatches, CursorName, FetchCursor, Publish, PublishError, PublishReply, Publisher, SetCursor,
+    AppendBatches, CursorName, FetchCursor, InTransaction, Publish, PublishError, PublishReply, Publisher, SetCursor,
 };
 use liftbridge_transactions::{
     Change, ChangeName, Dialect, EndTransaction, JoinTransaction, OpenName, Participant, Producer, TransactionError,
@@ -43,7 +43,7 @@ impl Client {
                     member: None,
                     connection_id: None,
                     owner: None,
-                    producer: Some(producer),
+                    transaction: Some(InTransaction { producer, first_offset: None }),
                 };
                 Ok(self.broker.cursors().set_cursor(self.admit(set)).await.map_or(Acted::Failed, |()| Acted::Stored))
             }

@@ -85,7 +85,7 @@ async fn set(client: &Client, keeper: Keeper, target: &Target, position: i64) ->
         member: None,
         connection_id: None,
         owner: None,
-        producer: None,
+        transaction: None,
     };
     client.broker.cursors().set_cursor(client.admit(set)).await.ok()
 }

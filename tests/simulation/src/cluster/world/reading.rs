@@ -131,7 +131,7 @@ impl World {
             member: Some(consumer.reader(epoch)),
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         let what = What::Commit { stream, next, commit: Commit { consumer: consumer.id.clone(), since, epoch } };
         let question = Question { group: consumer.group.clone(), partition: key.1, what };
@@ -168,7 +168,7 @@ impl World {
             member: None,
             connection_id: None,
             owner: None,
-            producer: None,
+            transaction: None,
         };
         // Until there is an answer, the position of the group is not known.
         let question = Question { group, partition, what: What::Move { stream: id, next } };

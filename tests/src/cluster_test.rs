@@ -3,11 +3,13 @@
 //!
 //! The test checks these promises: no message acknowledged under `ALL` is lost or changed, all replicas have the
 //! same records, messages that a consumer has read stay, and a consumer group processes all messages. Messages
-//! with a stamp or a message id are stored once and in order, however often they are sent. These parts do not depend
-//! on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the readers (`readers`,
-//! `kafka_readers`, `group`, `read_back`), the archive (`tiering`) and the rules (`checker`).
+//! with a stamp or a message id are stored once and in order, however often they are sent. A job with transactions
+//! (`copy_job`) copies each message once. These parts do not depend on each other: the faults (`fault`, `network`,
+//! `disk`), the publishers (`workload`), the readers (`readers`, `kafka_readers`, `group`, `read_back`), the archive
+//! (`tiering`) and the rules (`checker`).
 
 mod checker;
+mod copy_job;
 mod disk;
 mod fault;
 mod go_client;

@@ -19,7 +19,7 @@ pub(crate) struct ClusterTestArguments {
     /// How many servers: 3 or 5.
     #[arg(long, default_value_t = 3)]
     pub(crate) nodes: u64,
-    /// One fault by its name, `all`, or `weather`. An unknown name prints them.
+    /// One fault by its name, `all`, `transactions` or `weather`. An unknown name prints them.
     #[arg(long, default_value = "all")]
     pub(crate) scenario: String,
     /// `local` or `tiered`; one run with each when left out.

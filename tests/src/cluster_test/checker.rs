@@ -1,12 +1,14 @@
 //! The rules for the data that was read back, and the text for each broken rule. It does not know which faults
 //! there were.
 
+mod copy_job;
 mod group;
 mod kafka;
 mod once;
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::copy_job::JobCounts;
 use super::ledger::Acked;
 use super::message_id::MessageId;
 use super::raw_copy::RawCopy;
@@ -83,6 +85,9 @@ pub(super) struct Judgement {
     pub(super) contended: Findings,
     /// Answers to Kafka's clients that make them skip records, store them twice, or give up.
     pub(super) misled: Findings,
+    /// Inputs of the copy job that a reader does not get once and in order, and outputs against the outcome of their
+    /// transaction.
+    pub(super) miscopied: Findings,
     /// The number of acknowledged messages.
     pub(super) acked: u64,
     /// The number of stored messages, in the longest copy of each partition.
@@ -106,11 +111,12 @@ pub(super) struct Judgement {
     /// The number of messages that the group has processed, and the number of its epochs that were seen.
     pub(super) processed: u64,
     pub(super) group_epochs: u64,
+    pub(super) job: JobCounts,
 }
 
 impl Judgement {
     /// The rules, each with the cases in which it was broken.
-    pub(super) fn rules(&self) -> [(&'static str, &Findings); 14] {
+    pub(super) fn rules(&self) -> [(&'static str, &Findings); 15] {
         [
             ("lost", &self.lost),
             ("changed", &self.changed),
@@ -126,6 +132,7 @@ impl Judgement {
             ("taken back", &self.taken_back),
             ("contended", &self.contended),
             ("misled", &self.misled),
+            ("miscopied", &self.miscopied),
         ]
     }
 

@@ -13,6 +13,8 @@ const WEATHER: &str = "weather";
 pub enum Scenario {
     /// Every fault that this machine allows, in an order that follows from the seed.
     All,
+    /// The same faults, with little load beside the copy job. This is for long runs.
+    Transactions,
     /// One fault, again and again.
     Only(Fault),
     /// Leaders are killed in turn while weather readings are published. Each reading is repeated until it is
@@ -25,6 +27,7 @@ impl Scenario {
     pub fn of(name: &str) -> Option<Self> {
         match name {
             "all" => Some(Self::All),
+            "transactions" => Some(Self::Transactions),
             WEATHER => Some(Self::Weather),
             name => Fault::ALL.into_iter().find(|fault| fault.name() == name).map(Self::Only),
         }
@@ -34,15 +37,21 @@ impl Scenario {
     pub fn name(self) -> &'static str {
         match self {
             Self::All => "all",
+            Self::Transactions => "transactions",
             Self::Only(fault) => fault.name(),
             Self::Weather => WEATHER,
         }
     }
 
+    /// Whether all kinds of publishers and consumers take part.
+    pub(super) fn has_all_clients(self) -> bool {
+        matches!(self, Self::All | Self::Only(_))
+    }
+
     /// The faults of the scenario.
     pub(super) fn faults(self) -> Vec<Fault> {
         match self {
-            Self::All => Fault::ALL.to_vec(),
+            Self::All | Self::Transactions => Fault::ALL.to_vec(),
             Self::Only(fault) => vec![fault],
             Self::Weather => vec![Fault::KillLeader],
         }
@@ -99,7 +108,9 @@ impl Plan {
             format!("cargo xtask cluster-test --nodes {nodes} --storage {} --scenario {name}", storage.name());
         match scenario {
             Scenario::Weather => format!("{command}{data}"),
-            Scenario::All | Scenario::Only(_) => format!("{command} --seed {seed} --seconds {seconds}"),
+            Scenario::All | Scenario::Transactions | Scenario::Only(_) => {
+                format!("{command} --seed {seed} --seconds {seconds}")
+            }
         }
     }
 }
@@ -113,7 +124,7 @@ mod tests {
         for fault in Fault::ALL {
             assert_eq!(Scenario::of(fault.name()), Some(Scenario::Only(fault)));
         }
-        for name in ["all", "weather"] {
+        for name in ["all", "transactions", "weather"] {
             assert_eq!(Scenario::of(name).map(Scenario::name), Some(name));
         }
         assert_eq!(Scenario::of("none"), None);

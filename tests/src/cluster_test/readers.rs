@@ -31,6 +31,11 @@ impl Readers {
         Self { seen, tasks }
     }
 
+    /// The messages that the consumers have got so far.
+    pub(super) fn seen(&self) -> Vec<Vec<Record>> {
+        self.seen.lock().clone()
+    }
+
     /// Ends the consumers, and returns the messages that they got.
     pub(super) async fn finish(mut self) -> Vec<Vec<Record>> {
         self.tasks.shutdown().await;

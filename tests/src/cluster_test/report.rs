@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::checker::Judgement;
+use super::copy_job::JobCounts;
 use super::hurt::Outage;
 use super::ledger::{Outcomes, Told};
 use super::plan::{Plan, Scenario, Storage};
@@ -37,11 +38,12 @@ impl Report {
 
     /// The first part of the plan that no message has reached.
     fn unreached(&self) -> Option<&'static str> {
-        let has_kafka_producers = self.plan.scenario != Scenario::Weather;
+        let has_kafka_producers = self.plan.scenario.has_all_clients();
         let parts = [
             ("an ack", self.judgement.acked == 0),
             ("an ack for Kafka's producers", has_kafka_producers && self.told.acked_to_kafka() == 0),
             ("Kafka's consumers", self.judgement.seen_by_kafka == 0),
+            ("the copy job", self.plan.scenario != Scenario::Weather && self.judgement.job.copied == 0),
             ("the archive", self.plan.storage == Storage::Tiered && self.judgement.from_archive == 0),
         ];
         parts.into_iter().find_map(|(part, is_unreached)| is_unreached.then_some(part))
@@ -68,6 +70,11 @@ impl Report {
             "silence_ms": millis(self.told.silence_of_all(Duration::ZERO, self.load)),
             "partition_silence_ms": millis(self.partition_silence()),
             "outages": failovers, "failed": self.told.failed, "left_out": self.left_out, "not_whole": self.not_whole,
+        });
+        let JobCounts { copied, commits, aborts, processes, silence } = self.judgement.job;
+        line["copy_job"] = json!({
+            "copied": copied, "commits": commits, "aborts": aborts, "processes": processes,
+            "silence_ms": millis(silence),
         });
         for (once, Outcomes { acked, duplicates, unknown, refused, .. }) in &self.told.once {
             line["exactly_once"][once.name().replace(' ', "_")] =
@@ -142,6 +149,9 @@ impl fmt::Display for Report {
         let acked_to_kafka = self.told.acked_to_kafka();
         writeln!(f, "acked to Kafka     {acked_to_kafka:>9}, its consumers were shown {seen_by_kafka} messages")?;
         writeln!(f, "processed          {processed:>9} by a consumer group, which changed {group_epochs} times")?;
+        let JobCounts { copied, commits, aborts, processes, silence } = self.judgement.job;
+        writeln!(f, "copied by a job    {copied:>9} in {commits} commits, {aborts} aborts and {processes} processes")?;
+        writeln!(f, "no commit for      {:>9}", shown(silence))?;
         writeln!(f, "compared on disks  {alike_bytes:>9} bytes of each copy, in {alike_batches} batches")?;
         let silence = shown(self.told.silence_of_all(Duration::ZERO, self.load));
         writeln!(f, "no ack at all for  {silence:>9}, of one partition for {}", shown(self.partition_silence()))?;

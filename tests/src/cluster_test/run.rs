@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use liftbridge_client::{Client, NewStream, ReplicationFactor};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::copy_job::CopyJob;
 use super::disk::SmallDisk;
 use super::fault::Fault;
-use super::group::Group;
+use super::group::{Group, GroupWork};
 use super::hurt::{Outage, WHOLE_MAX, carry_out};
 use super::judge::{Case, Verdict, judge};
 use super::ledger::Ledger;
@@ -33,6 +35,8 @@ const DISK_BYTES: u64 = 256 << 20;
 const DISK_BYTES_PER_SECOND: u64 = 1 << 20;
 /// How long the load goes on after the last fault, so that the end of its outage is measured.
 const LAST_PAUSE: Duration = Duration::from_secs(3);
+/// The time between two messages of a partition, in a run without all clients.
+const LIGHT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Starts the servers, causes faults under load, and reads everything back. Data and logs stay in `folder`.
 ///
@@ -41,13 +45,14 @@ const LAST_PAUSE: Duration = Duration::from_secs(3);
 pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     match plan.scenario {
         Scenario::Weather => weather::run(plan, folder).await,
-        Scenario::All | Scenario::Only(_) => run_faults(plan, folder).await,
+        Scenario::All | Scenario::Transactions | Scenario::Only(_) => run_faults(plan, folder).await,
     }
 }
 
 async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let (faults, means, mut left_out) = allowed(plan, folder);
-    let program = go_client::build(folder).await?;
+    let has_all_clients = plan.scenario.has_all_clients();
+    let program = if has_all_clients { go_client::build(folder).await? } else { None };
     let mut nodes = Nodes::start(plan, folder, means, STREAM).await?;
     let client = create_stream(&nodes, plan.storage, STREAM, PARTITIONS).await?;
     nodes.whole(WHOLE_MAX, false).await?;
@@ -63,14 +68,16 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         seed: plan.seed,
         over,
     };
-    let mut publishers = load.start();
+    let job = CopyJob::start(&nodes, plan.storage, &load).await?;
+    let mut publishers = if has_all_clients { load.start() } else { load.start_one_by_one(LIGHT_PAUSE) };
     match program {
         Some(program) => drop(publishers.spawn(go_client::run(program, load.clone()))),
-        None => left_out.push("the Go client: Go is not installed here".to_owned()),
+        None if has_all_clients => left_out.push("the Go client: Go is not installed here".to_owned()),
+        None => {}
     }
     let readers = Readers::start(&client, &load);
-    let kafka_readers = kafka_readers::start(&load);
-    let group = Group::start(&client, &load);
+    let kafka_readers = if has_all_clients { kafka_readers::start(&load) } else { JoinSet::new() };
+    let group = has_all_clients.then(|| Group::start(&client, &load));
     let schedule = Schedule::new(plan.seed, faults, usize::try_from(PARTITIONS).expect("it is small"));
     let (outages, mut not_whole) = hurt(plan, schedule, &mut nodes, &ledger).await?;
     end.send_replace(true);
@@ -82,7 +89,11 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     }
     let seen = readers.finish().await;
     let seen_by_kafka: Vec<_> = kafka_readers.join_all().await.into_iter().flatten().collect();
-    let group = group.finish(&ledger.told()).await?;
+    let group = match group {
+        Some(group) => group.finish(&ledger.told()).await?,
+        None => GroupWork::default(),
+    };
+    let job = job.finish(&nodes).await?;
     let told = ledger.told();
     // Kafka's producers repeat batches on purpose, so their duplicates prove nothing about the others.
     if told.once.iter().all(|(once, outcomes)| outcomes.duplicates == 0 || *once == Once::Kafka) {
@@ -100,6 +111,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     };
     let Verdict { mut judgement, unreadable } = judge(&mut nodes, &case).await?;
     judgement.weigh_group(&told, &group);
+    judgement.weigh_job(&job);
     not_whole.extend(unreadable.into_iter().map(|failure| failure.to_string()));
     Ok(Report { plan: plan.clone(), load: load_time, judgement, outages, told, left_out, not_whole })
 }

@@ -30,6 +30,8 @@ use super::message_id::MessageId;
 pub(super) const ACK_MAX: Duration = Duration::from_secs(1);
 /// How long publishers wait after a failure.
 pub(super) const RETRY_EVERY: Duration = Duration::from_millis(20);
+/// The time between two messages of a publisher that waits for each ack.
+const ONE_BY_ONE_PAUSE: Duration = Duration::from_millis(10);
 /// The number of publishers that send messages without waiting for the acks. The first one sends no batches.
 const PIPELINED: u16 = 3;
 /// The number of publishers that send to any server instead of the leader.
@@ -70,9 +72,8 @@ pub(super) struct Load {
 impl Load {
     /// Starts all publishers written in Rust. Each ends after the answer to its last message.
     pub(super) fn start(&self) -> JoinSet<()> {
-        let mut publishers = JoinSet::new();
+        let mut publishers = self.start_one_by_one(ONE_BY_ONE_PAUSE);
         for partition in 0..self.partitions {
-            publishers.spawn(one_by_one::run(self.clone(), partition));
             publishers.spawn(kafka::run(self.clone(), partition as usize));
         }
         for number in 0..PIPELINED {
@@ -94,6 +95,11 @@ impl Load {
             once.start(self.clone(), &mut publishers);
         }
         publishers
+    }
+
+    /// Starts one publisher for each partition, which sends a message after each `pause`.
+    pub(super) fn start_one_by_one(&self, pause: Duration) -> JoinSet<()> {
+        (0..self.partitions).map(|partition| one_by_one::run(self.clone(), partition, pause)).collect()
     }
 
     pub(super) fn is_over(&self) -> bool {

@@ -8,16 +8,13 @@ use liftbridge_client::{ClientBuilder, PartitionId};
 use super::{Load, RETRY_EVERY, every, reason};
 use crate::cluster_test::message_id::MessageId;
 
-/// The time from one message to the next. An outage is measured with this precision.
-const PAUSE: Duration = Duration::from_millis(10);
-
-/// Publishes to one partition until the load is over.
-pub(super) async fn run(load: Load, partition: u32) {
+/// Publishes to one partition until the load is over. An outage is measured with the precision of `pause`.
+pub(super) async fn run(load: Load, partition: u32, pause: Duration) {
     let publisher = u16::try_from(partition).expect("there are few partitions");
     let Some(client) = load.client(publisher, ClientBuilder::without_idempotence).await else { return };
     let place = PartitionId::new(partition).expect("partition numbers are small");
     let index = usize::from(publisher);
-    let (mut pause, mut trying) = (every(PAUSE), every(RETRY_EVERY));
+    let (mut pause, mut trying) = (every(pause), every(RETRY_EVERY));
     let mut id = MessageId { publisher, sequence: 0, attempt: 0 };
     while !load.is_over() {
         pause.tick().await;

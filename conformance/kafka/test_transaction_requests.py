@@ -3,10 +3,12 @@
 import copy
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
-from clients import Admin, values
+from brokers import ApacheKafka
+from clients import Admin, committed, values
 from raw_requests import Connection, batch
 from server import wait_until
 from test_producer_owners import local, log_in
@@ -17,6 +19,10 @@ OUT_OF_RANGE = 1
 # Clients repeat a request after these codes.
 PASSING = {6, 14, 15, 16, 19, 51}
 COMMIT, ABORT = True, False
+
+
+def codes_of_partitions(response):
+    return [it.error_code for it in response.topics[0].partitions]
 
 
 class Producer:
@@ -68,6 +74,17 @@ class Producer:
 
     def end(self, committed, version=None):
         return self.call("EndTxn", version or (3 if self.is_old else 5), committed=committed, **self.stamp())[0]
+
+    def commit_offset(self, offset):
+        """For the group with its name."""
+        assert self.call("FindCoordinator", 3, key=self.name, key_type=0) == [0]
+        topics = [{"name": self.name, "partitions": [{"partition_index": 0, "committed_offset": offset}]}]
+        fields = self.stamp() | {"group_id": self.name, "topics": topics}
+        return self.call("TxnOffsetCommit", 3 if self.is_old else 5, codes_of_partitions, **fields)[0]
+
+    def delete_records(self, before, timeout=30_000):
+        topics = [{"name": self.name, "partitions": [{"partition_index": 0, "offset": before}]}]
+        return self.call("DeleteRecords", 1, codes_of_partitions, topics=topics, timeout_ms=timeout)[0]
 
     def described(self):
         return self.connection.call("DescribeTransactions", 0, transactional_ids=[self.name]).transaction_states[0]
@@ -157,6 +174,15 @@ def test_a_producer_goes_on_after_a_timeout(broker, opened, generation, codes):
     assert (producer.init(), producer.epoch) == (0, 1)
 
 
+@pytest.mark.parametrize(("generation", "code"), [(1, BAD_STATE), (2, OLD_EPOCH)])
+def test_an_offset_after_the_end_of_its_transaction_is_refused(broker, opened, generation, code):
+    producer = opened(broker, generation)
+    assert generation == 2 or producer.call("AddOffsetsToTxn", 3, group_id=producer.name, **producer.stamp()) == [0]
+    assert [producer.commit_offset(5), producer.but().end(COMMIT)] == [0, 0]
+    producer.wait_for("CompleteCommit")
+    assert (producer.commit_offset(9), committed(broker, producer.name, producer.name)) == (code, 5)
+
+
 def test_operators_find_an_open_transaction(broker, opened):
     producer = opened(broker, 2)
     producer.begin()
@@ -180,17 +206,38 @@ def test_operators_find_an_open_transaction(broker, opened):
     assert (state.producer_id, state.last_sequence, state.current_txn_start_offset) == (producer.id, 0, 0)
 
 
-def test_records_of_an_open_transaction_are_not_deleted(server, opened):
+def test_the_differences_that_the_manual_lists(broker, opened):
+    producer, other = opened(broker, 2), opened(broker, 2)
+    name, call = producer.name, producer.connection.call
+    producer.begin()
+    assert producer.end(ABORT) == 0
+    producer.wait_for("CompleteAbort")
+    topics = [{"topic": name, "partitions": [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1000}]}]
+    fetched = call("Fetch", 4, replica_id=-1, isolation_level=1, topics=topics).responses[0].partitions[0]
+    [topic] = call("DescribeProducers", 0, topics=[{"name": name, "partition_indexes": [0]}]).topics
+    [state] = topic.partitions[0].active_producers
+    listed = call("ListTransactions", 2, duration_filter=0, producer_id_filters=[producer.id]).transaction_states
+    producer.begin()
+    misnamed = producer.but(name=other.name)
+    for found, of_kafka, own in [
+        (len(fetched.aborted_transactions), 1, 0),
+        ((state.producer_epoch, state.coordinator_epoch), (1, 0), (0, -1)),
+        (len(listed), 1, 0),
+        (producer.delete_records(3, timeout=100), 0, OUT_OF_RANGE),
+        (misnamed.add(0), [WRONG_ID], [0]),
+    ]:
+        assert found == (of_kafka if isinstance(broker, ApacheKafka) else own)
+    assert misnamed.end(COMMIT) == WRONG_ID
+
+
+def test_records_of_a_transaction_are_deleted_only_after_its_marker(server, opened, cleanup):
     producer = opened(server, 2)
     producer.begin()
-
-    def delete():
-        topics = [{"name": producer.name, "partitions": [{"partition_index": 0, "offset": 1}]}]
-        return producer.connection.call("DeleteRecords", 1, topics=topics).topics[0].partitions[0].error_code
-
-    assert [delete(), producer.end(COMMIT)] == [OUT_OF_RANGE, 0]
-    producer.wait_for("CompleteCommit")
-    assert delete() == 0
+    assert producer.delete_records(1, timeout=0) == OUT_OF_RANGE
+    deleter = producer.but(connection=cleanup.enter_context(closing(Connection(server.address))))
+    deleting = cleanup.enter_context(ThreadPoolExecutor()).submit(deleter.delete_records, 1)
+    assert not wait([deleting], timeout=0.2).done
+    assert [producer.end(COMMIT), deleting.result()] == [0, 0]
     assert producer.connection.call("Metadata", 4, topics=[{"name": "__transactions"}]).topics[0].is_internal
 
 

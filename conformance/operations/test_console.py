@@ -12,7 +12,7 @@ import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from observing.clients import begin_transaction, call
+from observing.clients import Transactional, call
 from server import DEADLINE, run, wait_until
 
 PLANTED = "<img src=x onerror=alert(1)>"
@@ -79,7 +79,7 @@ def position(server, group):
 
 def test_an_open_transaction_is_named_and_its_messages_are_shown_only_on_request(page, server):
     server.create("other")
-    begin_transaction(server, PLANTED, 600_000)
+    Transactional(server, PLANTED).write()
     for place in ("cluster", "stream?stream=weather"):
         visit(page, server, place)
         expect(cell(page, PLANTED)).to_be_visible()

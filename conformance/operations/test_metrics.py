@@ -20,7 +20,7 @@ import grpc
 import pytest
 import yaml
 
-from observing.clients import begin_transaction, call, publish
+from observing.clients import Transactional, call, publish
 from observing.tools import PATIENT, ROOT, fetch, running, write_certificate
 from server import MIB, SECRET, run, wait_until
 
@@ -177,7 +177,7 @@ def test_a_transaction_whose_marker_cannot_be_written_is_reported_until_it_ends(
     [stream] = call(cluster.a, "FetchMetadata", streams=["weather"]).streamMetadata
     leader = cluster.servers[stream.partitions[0].leader]
     others = [server for server in cluster if server is not leader]
-    begin_transaction(leader, "billing", 5000)
+    Transactional(leader, "billing", 5000).write()
     leader.kill()
 
     wait_until(lambda: Page(*others).sum("liftbridge_transactions_overdue") == 1, "the overdue transaction")

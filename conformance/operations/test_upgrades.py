@@ -8,13 +8,17 @@ import hashlib
 import itertools
 import json
 import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Consumer, KafkaException, Producer
 
 from load import Load, create_replicated, partitions
 from observing.clients import call
-from server import wait_until
+from server import DEADLINE, wait_until
 from tiers import TIERED, local_start, offsets, publish, refusal
 
 MANUAL = {"clustering.upgrade.finalize": "manual"}
@@ -285,6 +289,8 @@ def test_liftbridge_admin_works_with_servers_of_the_other_release(new_cluster, o
 
 
 def test_tiering_begins_after_a_rolling_restart_and_removes_nothing_before_its_upload(installation, new, folder):
+    if installation.old_level >= 9:
+        pytest.skip("needs an older release without tiered storage")
     cluster = installation.cluster
     a = cluster.a
     create_replicated(a, "weather", 1, "--segment-max-bytes", "4KiB", "--cleaner-interval", "1s")
@@ -304,3 +310,86 @@ def test_tiering_begins_after_a_rolling_restart_and_removes_nothing_before_its_u
     wait_until(lambda: local_start(a) > 0, "the deletion of archived files")
     for server in cluster:
         assert offsets(server, "weather", "--read-isr-replica") == list(range(100))
+
+
+class KafkaLoad:
+    """An idempotent producer and a member of a classic group, which run until `finish`."""
+
+    def __init__(self, config, cleanup):
+        self.producer = Producer(config | {"enable.idempotence": True})
+        self.member = Consumer(config | {"group.id": "billing", "auto.offset.reset": "earliest"})
+        self.member.subscribe(["events"])
+        self.sent, self.read, self.outcomes, self.is_over = 0, set(), [], threading.Event()
+        cleanup.callback(self.member.close)
+        self.running = cleanup.enter_context(ThreadPoolExecutor()).submit(self._run)
+        cleanup.callback(self.is_over.set)
+
+    def _run(self):
+        while not self.is_over.wait(0.05):
+            value, self.sent = str(self.sent), self.sent + 1
+            self.producer.produce("events", value, value, on_delivery=lambda error, _: self.outcomes.append(error))
+            self.producer.poll(0)
+            self._consume()
+
+    def _consume(self):
+        for message in self.member.consume(1000, 0):
+            assert not message.error()
+            self.read.add(int(message.value()))
+        return len(self.read)
+
+    def wait_for_progress(self):
+        wanted = set(range(self.sent + 10))
+        wait_until(lambda: self.running.done() or wanted <= self.read, "Kafka's clients")
+
+    def finish(self, server):
+        self.is_over.set()
+        self.running.result()
+        self.producer.flush(DEADLINE)
+        assert self.outcomes == [None] * self.sent
+        assert sorted(map(int, server.values("events"))) == list(range(self.sent))
+        wait_until(lambda: self._consume() == self.sent, "the last records")
+        self.member.close()
+
+
+def test_kafkas_clients_work_through_an_upgrade_and_back_and_then_get_transactions(new_cluster, old, new, cleanup):
+    a, b, c = cluster = new_cluster()
+    addresses = [server.reserve_address() for server in cluster]
+    for server, address in zip(cluster, addresses):
+        server.configure({"kafka.listen": address})
+    installation = Installation(cluster, old, new)
+    if not 7 <= installation.old_level < 11:
+        pytest.skip("needs an older release with Kafka's protocol and without transactions")
+    create_replicated(a, "events", 3)
+    config = {"bootstrap.servers": ",".join(addresses), "reconnect.backoff.max.ms": 200, "log_level": 0}
+    transactional, load = config | {"transactional.id": "billing"}, KafkaLoad(config, cleanup)
+
+    def roll(programs, *servers):
+        for server in servers:
+            load.wait_for_progress()
+            installation.roll(programs, server)
+
+    roll(new, a, b, c)
+    assert "feature level 11" in refusal(a, "publish", "events", "early", "--transaction")
+    with pytest.raises(KafkaException):
+        Producer(transactional).init_transactions(5)
+    installation.crash(c, old)
+    roll(old, b, a)
+    assert level(a) == installation.old_level
+    roll(new, a, b, c)
+    a.admin("cluster", "upgrade", "finalize", "--yes")
+    for server in cluster:
+        wait_for_status(server, 0, "finalized")
+    load.wait_for_progress()
+    load.finish(a)
+
+    producer = Producer(transactional)
+    producer.init_transactions(DEADLINE)
+    for value, end in [("aborted", producer.abort_transaction), ("committed", producer.commit_transaction)]:
+        producer.begin_transaction()
+        producer.produce("events", value, partition=0)
+        producer.flush(DEADLINE)
+        end(DEADLINE)
+    member = {"group.id": "billing", "group.protocol": "consumer", "auto.offset.reset": "error"}
+    with closing(Consumer(config | member)) as reader:
+        reader.subscribe(["events"])
+        assert reader.poll(DEADLINE).value() == b"committed", "the group goes on from its offsets"

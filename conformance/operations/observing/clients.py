@@ -12,11 +12,16 @@ from server import DEADLINE, wait_until
 # grpcio looks for `api.proto` in the module path.
 sys.path.append(str(Path(__file__).parents[3] / "proto"))
 api, services = grpc.protos_and_services("api.proto")
+transactions, transaction_services = grpc.protos_and_services("liftbridge/v1/transactions.proto")
+
+
+def connect(server):
+    return grpc.insecure_channel(server.grpc, [("grpc.enable_http_proxy", 0)])
 
 
 def call(server, name, metadata=None, **fields):
     """Makes one gRPC call. Of a subscription, it returns the first answer."""
-    with grpc.insecure_channel(server.grpc, [("grpc.enable_http_proxy", 0)]) as channel:
+    with connect(server) as channel:
         request = getattr(api, f"{name.removesuffix('Async')}Request")(**fields)
         method = getattr(services.APIStub(channel), name)
         request = iter([request]) if name == "PublishAsync" else request
@@ -33,18 +38,42 @@ def publish(server, headers=None, metadata=None, rpc="Publish", **fields):
     return answer.ack.offset
 
 
-def begin_transaction(leader, name, timeout_ms=0):
-    """Leaves a transaction open, with the message `rain` in the stream `weather`."""
-    messages, stubs = grpc.protos_and_services("liftbridge/v1/transactions.proto")
-    request = messages.OpenTransactionalRequest(name=name, timeout_ms=timeout_ms)
+def call_coordinator(channel, method, /, **fields):
+    """Makes a call about transactions, and repeats it after `UNAVAILABLE`."""
+    request = getattr(transactions, f"{method}Request")(**fields)
 
     def attempt():
-        with grpc.insecure_channel(leader.grpc, [("grpc.enable_http_proxy", 0)]) as channel:
-            answer = stubs.TransactionsStub(channel).OpenTransactional.future(request, timeout=DEADLINE)
-            return answer.code() != grpc.StatusCode.UNAVAILABLE and answer.result()
+        try:
+            return getattr(transaction_services.TransactionsStub(channel), method)(request, timeout=DEADLINE)
+        except grpc.RpcError as error:
+            assert error.code() == grpc.StatusCode.UNAVAILABLE, error
 
-    producer = wait_until(attempt, "a coordinator")
-    publish(leader, producer={"id": producer.id, "epoch": producer.epoch, "transactional": True})
+    return wait_until(attempt, "a coordinator")
+
+
+class Transactional:
+    """A producer that writes transactions to the first partition of the stream `weather`."""
+
+    def __init__(self, leader, name, timeout_ms=600_000):
+        self.leader, self.name, self.count = leader, name, 0
+        self.producer = self._call("OpenTransactional", timeout_ms=timeout_ms)
+
+    def write(self, value="rain", key=""):
+        stamp = {"id": self.producer.id, "epoch": self.producer.epoch, "sequence": self.count, "transactional": True}
+        publish(self.leader, value=value.encode(), key=key.encode(), producer=stamp)
+        self.count += 1
+
+    def end(self, *, commit):
+        """Returns when the marker is committed."""
+        last = {"stream": "weather", "sequence": self.count - 1}
+        fields = {"producer": self.producer, "commit": commit, "last_messages": [last]}
+        ended = wait_until(lambda: (answer := self._call("EndTransaction", **fields)).visible and answer, "the marker")
+        assert ended.committed == commit, ended
+        self.producer, self.count = ended.next, 0
+
+    def _call(self, method, **fields):
+        with connect(self.leader) as channel:
+            return call_coordinator(channel, method, name=self.name, **fields)
 
 
 def publish_by_nats(address, headers):

@@ -7,7 +7,7 @@ use std::process::Command;
 use clap::Args;
 
 use super::pytest;
-use crate::workspace::{Failure, cargo, root, run as run_command};
+use crate::workspace::{Failure, build_programs, cargo, root, run as run_command};
 
 const SUITE: &str = "operations";
 
@@ -32,7 +32,9 @@ pub(crate) struct UpgradeArguments {
 
 /// Runs all tests.
 pub(crate) fn run(arguments: &OperationsArguments) -> Result<(), Failure> {
-    run_command(&mut command(arguments)?)
+    // Only a build of the dev profile has the examples.
+    let examples = build_programs(&[], false)?.join("examples");
+    run_command(command(arguments)?.env("LIFTBRIDGE_EXAMPLES", examples))
 }
 
 /// Runs the tests of the console, and keeps a picture of each page.
@@ -58,7 +60,8 @@ pub(crate) fn upgrade(UpgradeArguments { from }: &UpgradeArguments) -> Result<()
     let target = folder.join("old-target");
     let mut build = cargo(["build", "--locked", "-p", "liftbridged", "-p", "liftbridge-admin", "--target-dir"]);
     run_command(build.arg(&target).current_dir(&source))?;
-    run_command(pytest.arg("test_upgrades.py").env("LIFTBRIDGE_OLD_PROGRAMS", target.join("debug")))
+    pytest.args(["test_upgrades.py", "test_transactions.py"]);
+    run_command(pytest.env("LIFTBRIDGE_OLD_PROGRAMS", target.join("debug")))
 }
 
 fn command(arguments: &OperationsArguments) -> Result<Command, Failure> {

@@ -66,6 +66,10 @@ impl DecidedEnds {
     }
 }
 
+/// The distance in an abort marker that reaches back to the producer's marker before it. The transaction is too long for
+/// the field, or damage may hide its start.
+const UNBOUNDED: u32 = u32::MAX;
+
 /// Offsets in which the batches of one producer have a certain outcome: the start, by the producer and the end.
 type ProducerRanges = BTreeMap<(u64, Offset), Offset>;
 
@@ -80,6 +84,8 @@ struct Open {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Waiting {
+    /// Any number of plain batches with records. They keep coming while too few replicas are in sync.
+    Messages(Range<Offset>),
     Batch(BatchHeader, BatchRole),
     Damage(Range<Offset>),
 }
@@ -88,7 +94,7 @@ impl Waiting {
     fn offsets(&self) -> Range<Offset> {
         match self {
             Self::Batch(header, _) => header.base_offset..header.end_offset(),
-            Self::Damage(offsets) => offsets.clone(),
+            Self::Messages(offsets) | Self::Damage(offsets) => offsets.clone(),
         }
     }
 }
@@ -119,8 +125,13 @@ impl Transactions {
 
     /// Adds the next batch of the log.
     pub(crate) fn push(&mut self, header: BatchHeader, role: BatchRole) {
-        let batch = Waiting::Batch(header, role);
-        self.waiting.push_back(if role == BatchRole::Lost { Waiting::Damage(batch.offsets()) } else { batch });
+        let (offsets, has_records) = (header.base_offset..header.end_offset(), header.record_count > 0);
+        match (role, self.waiting.back_mut()) {
+            (BatchRole::Plain, Some(Waiting::Messages(before))) if has_records => before.end = offsets.end,
+            (BatchRole::Plain, _) if has_records => self.waiting.push_back(Waiting::Messages(offsets)),
+            (BatchRole::Lost, _) => self.waiting.push_back(Waiting::Damage(offsets)),
+            _ => self.waiting.push_back(Waiting::Batch(header, role)),
+        }
         self.settle(header.high_watermark.unwrap_or_default());
     }
 
@@ -138,8 +149,14 @@ impl Transactions {
             self.settled.end = next.offsets().end;
             match next {
                 Waiting::Batch(header, BatchRole::Transactional) => self.extend(&header),
-                Waiting::Batch(header, BatchRole::Plain) if header.record_count == 0 => self.pass_gap(),
-                Waiting::Batch(header, BatchRole::Plain) => self.visible_end = header.end_offset(),
+                Waiting::Batch(_, BatchRole::Plain) => self.pass_gap(),
+                Waiting::Messages(offsets) => {
+                    self.settled.end = offsets.end.min(high_watermark);
+                    self.visible_end = self.settled.end;
+                    if high_watermark < offsets.end {
+                        self.waiting.push_front(Waiting::Messages(high_watermark..offsets.end));
+                    }
+                }
                 Waiting::Batch(header, marker) => self.close(&header, marker),
                 Waiting::Damage(offsets) => {
                     let hidden = std::mem::take(&mut self.first_offsets);
@@ -177,8 +194,11 @@ impl Transactions {
         let closed = self.first_offsets.remove(&stamp.id).and_then(|first| self.open.remove(&first));
         let aborted_from = match stamp.base_sequence {
             _ if marker == BatchRole::Commit => header.base_offset,
-            // The transaction is too long for the field.
-            u32::MAX => closed.as_ref().map_or(header.base_offset, |closed| closed.shown.first_offset),
+            UNBOUNDED => {
+                // This empty range keeps the markers before it from compaction.
+                self.unknown.insert((stamp.id, header.base_offset), header.base_offset);
+                closed.as_ref().map_or(header.base_offset, |closed| closed.shown.first_offset)
+            }
             distance => Offset::new(header.base_offset.get().saturating_sub(distance.into())),
         };
         if aborted_from < header.base_offset {
@@ -198,6 +218,9 @@ impl Transactions {
     /// Forgets the batches from `end` on. Returns false if the state has some of them, and has to be read again.
     pub(crate) fn truncate(&mut self, end: Offset) -> bool {
         self.waiting.retain(|waiting| waiting.offsets().start < end);
+        if let Some(Waiting::Messages(last)) = self.waiting.back_mut() {
+            last.end = last.end.min(end);
+        }
         self.unread.truncate(end);
         self.waiting.back().map_or(self.settled.end, |last| last.offsets().end) <= end
     }
@@ -234,10 +257,18 @@ impl Transactions {
         }
     }
 
+    /// The distance for an abort marker at `offset`, which is the end of the log.
+    pub(crate) fn abort_distance(&self, producer: u64, offset: Offset) -> u32 {
+        let distance = self.open_at_end(producer).map_or(0, |open| offset.since(open.first_offset));
+        // If the damage heals, batches in it and before it turn out to be open.
+        distance.try_into().ok().filter(|_| self.unread.is_empty()).unwrap_or(UNBOUNDED)
+    }
+
     /// The producer's transaction at the end of the log, where a marker counts even if it is not committed.
     pub(crate) fn open_at_end(&self, producer: u64) -> Option<OpenTransaction> {
         let settled = self.first_offsets.get(&producer).and_then(|first| self.open.get(first));
         self.waiting.iter().fold(settled.map(|open| open.shown), |open, next| match next {
+            Waiting::Messages(_) => open,
             Waiting::Batch(header, role) if *role == BatchRole::Plain || header.producer?.id != producer => open,
             Waiting::Batch(header, BatchRole::Transactional) => continued(open, header),
             Waiting::Batch(..) | Waiting::Damage(_) => None,
@@ -266,6 +297,12 @@ impl LogView {
         };
         let last = header.base_offset.plus(header.last_offset_delta.into());
         self.shared.transactions.read().as_ref().map_or(BatchOutcome::Unknown, |state| state.outcome(stamp.id, last))
+    }
+
+    /// Whether the outcome of some batches may depend on the producer's marker at `offset`, although later ones follow.
+    pub(crate) fn depends_on_marker(&self, producer: u64, offset: Offset) -> bool {
+        let later = (producer, offset)..=(producer, Offset::MAX);
+        self.shared.transactions.read().as_ref().is_some_and(|state| state.unknown.range(later).next().is_some())
     }
 
     /// The transactions that have committed batches and no committed marker, oldest first.

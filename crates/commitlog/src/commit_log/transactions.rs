@@ -28,9 +28,9 @@ impl CommitLog {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Appended, AppendError> {
-        let aborted = self.transaction_of(producer.id).filter(|_| !commits);
-        let distance = aborted.map_or(0, |aborted| self.log_end().since(aborted.first_offset));
-        let stamp = ProducerStamp { base_sequence: distance.try_into().unwrap_or(u32::MAX), ..producer };
+        let end = self.log_end();
+        let distance = self.with_transactions(|state| state.abort_distance(producer.id, end)).filter(|_| !commits);
+        let stamp = ProducerStamp { base_sequence: distance.unwrap_or_default(), ..producer };
         let role = if commits { BatchRole::Commit } else { BatchRole::Abort };
         self.append_encoded(EncodedBatch::marker(stamp, role), epoch, now)
     }

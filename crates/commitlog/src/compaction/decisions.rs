@@ -41,7 +41,9 @@ impl Decisions {
     }
 
     pub(crate) fn is_needless_marker(&self, batch: &Batch) -> bool {
-        let newest = || batch.header().producer.and_then(|stamp| self.newest_markers.get(&stamp.id));
-        batch.role() == BatchRole::Commit && newest().is_some_and(|newest| *newest > batch.header().base_offset)
+        let Some(stamp) = batch.header().producer.filter(|_| batch.role() == BatchRole::Commit) else { return false };
+        let offset = batch.header().base_offset;
+        self.newest_markers.get(&stamp.id).is_some_and(|newest| *newest > offset)
+            && !self.view.depends_on_marker(stamp.id, offset)
     }
 }

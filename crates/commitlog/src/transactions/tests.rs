@@ -215,6 +215,47 @@ fn messages_whose_marker_is_damaged_count_as_damaged_until_it_is_repaired() {
 }
 
 #[test]
+fn an_abort_behind_damage_holds_when_that_heals_and_takes_no_earlier_transaction() {
+    let mut rig = Rig::new(false);
+    rig.write(Some(7), 0);
+    rig.end(7, true);
+    rig.write(Some(7), 1);
+    rig.write(None, 2);
+    rig.log.park(Offset::new(4)).unwrap();
+    let position = rig.batches()[..3].iter().map(|batch| batch.bytes().len()).sum::<usize>() + 58;
+    let flip = |storage: &dyn Storage| {
+        spoil_file(storage);
+        let name = file_names::log(Offset::ZERO);
+        let mut bytes = small_file::read(storage, &name, 1 << 20).unwrap().unwrap();
+        bytes[position] ^= 1;
+        small_file::replace(storage, &name, &bytes).unwrap();
+    };
+    let mut rig = rig.reopened(flip);
+    assert_eq!(rig.log.transaction_of(7), None);
+    rig.end(7, false);
+    rig.log.park(Offset::new(5)).unwrap();
+    let mut rig = rig.reopened(flip);
+    assert_eq!(rig.read(), [0, 3]);
+
+    (3..12).for_each(|key| rig.write(None, key));
+    rig.commit_all();
+    compact(&mut rig.log, 14).unwrap();
+    assert_eq!(rig.reopened(spoil_file).read()[..2], [0, 3]);
+}
+
+#[test]
+fn plain_batches_that_are_not_committed_take_no_memory_each() {
+    let mut rig = Rig::new(false);
+    rig.write(Some(7), 0);
+    rig.end(7, true);
+    (0..50).for_each(|key| rig.write(None, key));
+    assert_eq!(rig.log.view().shared.transactions.read().as_ref().unwrap().waiting.len(), 3);
+    assert_eq!(rig.log.decided_ends(Offset::new(20)), DecidedEnds::at(Offset::new(20)));
+    rig.log.truncate(Offset::new(30)).unwrap();
+    assert_eq!(rig.log.decided_ends(Offset::new(30)), DecidedEnds::at(Offset::new(30)));
+}
+
+#[test]
 fn outcomes_need_no_key() {
     let mut rig = Rig::new(true);
     rig.write(Some(7), 0);

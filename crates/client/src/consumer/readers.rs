@@ -177,12 +177,12 @@ impl Readers {
         reader.epoch = epoch;
         match subscribed {
             Ok(Begun { subscription, committed, stream_id }) => {
+                if reader.has_uncommitted() && (committed > reader.committed || reader.stream_id != stream_id) {
+                    // Another member has had the partition meanwhile, or its stream was made anew.
+                    self.uncommitted.lost = Some(key.name());
+                }
                 if reader.stream_id != stream_id {
                     *reader = Reader { stream_id, epoch, ..Reader::default() };
-                }
-                if reader.has_uncommitted() && committed > reader.committed {
-                    // Another member has had the partition meanwhile.
-                    self.uncommitted.lost = Some(key.name());
                 }
                 reader.committed = reader.committed.max(committed);
                 reader.subscription = Some(subscription);
@@ -240,6 +240,9 @@ impl Readers {
                     SubscribeError::DataLoss { go_on, .. } => reader.behind_damage = *go_on,
                     // The positions mean nothing in a new stream of the same name.
                     SubscribeError::StreamDeleted { .. } => {
+                        if reader.has_uncommitted() {
+                            self.uncommitted.lost = Some(key.name());
+                        }
                         *reader = Reader { epoch: reader.epoch, ..Reader::default() }
                     }
                     _ => {}

@@ -105,11 +105,15 @@ pub(super) fn in_transaction(
         let (member, partition) = (set.member.as_ref()?, PartitionId::from_wire(set.name.partition)?);
         Some(around.group?.assignment.reader(&set.name.stream, partition) == Some(&member.consumer))
     };
-    let stays = || CursorError::GroupStays { group: group.unwrap_or(&set.name.cursor).to_owned() };
     // The partition may have gone to another member and come back, between two heartbeats.
     let first = set.transaction.and_then(|it| it.first_offset);
     let repeats_work = present.zip(first).is_some_and(|(present, first)| next_behind(present.position) > first);
-    next.filter(|_| !repeats_work && (group.is_none() || reads() == Some(true))).ok_or_else(stays)
+    next.filter(|_| !repeats_work && (group.is_none() || reads() == Some(true))).ok_or_else(|| stays(set))
+}
+
+/// The refusal of a position in a transaction, where a plain one would have no effect.
+pub(super) fn stays(set: &SetCursor) -> CursorError {
+    CursorError::GroupStays { group: group_of_cursor(&set.name.cursor).unwrap_or(&set.name.cursor).to_owned() }
 }
 
 fn check_member(group: &str, member: &GroupReader, around: &Circumstances<'_>) -> Result<(), CursorError> {

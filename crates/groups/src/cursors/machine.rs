@@ -237,7 +237,7 @@ impl Cursors {
         // A client that has read a deleted stream cannot set a position in the new stream of that name.
         let is_unheard_of = |member: &GroupReader| around.stream.is_some_and(|stream| !member.has_heard_of(stream));
         if read.is_some_and(|read| around.stream != Some(read)) || member.as_ref().is_some_and(is_unheard_of) {
-            return Ok(());
+            return transaction.map_or(Ok(()), |_| Err(group_position::stays(set)));
         }
         let key = name.key();
         self.check_turn(&key, transaction)?;

@@ -79,6 +79,24 @@ async fn a_partition_that_was_away_between_two_heartbeats_aborts_the_transaction
     assert_eq!(copied, ["a", "b", "c", "d"]);
 }
 
+#[tokio::test]
+async fn the_deletion_of_its_source_aborts_the_transaction_whether_the_consumer_has_heard_of_it_or_not() {
+    for has_heard in [false, true] {
+        let site = Site::start().await;
+        site.run("publish orders a").await;
+        let (mut producer, mut source) = (site.producer("one").await, join(&site.client, "one").await);
+        let copy = next(&mut source).await;
+        site.client.delete_stream("orders").await.unwrap();
+        if has_heard {
+            within("the end of the stream", source.next()).await.unwrap_err();
+        }
+        let error = commit(&mut producer, copy, &mut source).await.unwrap_err();
+        assert!(error.is_aborted(), "{error}");
+        site.settled().await;
+        assert!(site.values("invoices").await.is_empty());
+    }
+}
+
 /// Copies up to 20 messages in each transaction.
 async fn copy_job(client: Client, name: &str) {
     let mut producer = client.transactional(name).open().await.unwrap();

@@ -216,3 +216,22 @@ fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed()
     assert_eq!(set(9, Some(5)), Err(CursorError::GroupStays { group: "g".to_owned() }));
     assert_eq!((set(9, Some(6)), set(9, Some(6))), (Ok(()), Ok(())));
 }
+
+#[test]
+fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
+    let (members, producer) = (group(&[("a", 5)]), Default::default());
+    let set = SetCursor {
+        name: name(),
+        position: 9,
+        stream: Some(STREAM),
+        reset: false,
+        member: Some(by("a", 12)),
+        connection_id: None,
+        owner: None,
+        transaction: Some(InTransaction { producer, first_offset: None }),
+    };
+    let deleted = Circumstances { stream: None, ..around(Some(&members)) };
+    let refused =
+        Cursors::new(PartitionId::default()).set(&set, Some(Transaction { producer, serial: 1 }), None, &deleted);
+    assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
+}

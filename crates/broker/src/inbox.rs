@@ -103,7 +103,7 @@ impl PeerInbox for Inbox {
                 }
                 Call::Standing(it) => Answer::Standing(node.access_standing(it.version_min).await),
                 Call::Report(it) => Answer::Report(Some(broker.admin().report(it.with_use).await)),
-                Call::Committed(it) => Answer::Committed(node.led_committed(it.0)),
+                Call::Committed(it) => Answer::Committed(node.led_committed(it.0).await),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
                 Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),
                 Call::OpenName(it) => Answer::OpenName(transactions.open_here(it).await),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use liftbridge_groups::cursors::PartitionExtent;
 use liftbridge_groups::members::{MEMBERS, Memberships};
 use liftbridge_keeper::SharedTables;
@@ -12,6 +13,7 @@ use liftbridge_partition::RunState;
 use liftbridge_types::{GroupId, PartitionId, StreamId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use crate::access_follower::AccessNews;
 use crate::audience::Audience;
@@ -22,6 +24,13 @@ use crate::histories::Histories;
 use crate::keepers::Keepers;
 use crate::reports::CommittedRanges;
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
+
+/// How long the lag of groups waits for the newest messages of its partitions, and how many it looks for at a time.
+/// Downloads go on, so the next measurement gets further.
+const LAG_LOOK_PATIENCE: Duration = Duration::from_millis(300);
+const LAG_LOOKS_MAX: usize = 8;
+/// The same for a question about one partition.
+const LOOK_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The state of one running broker, shared by every handle on it.
 pub(crate) struct Node {
@@ -75,8 +84,20 @@ impl Node {
         (seen.state == RunState::Open).then_some(PartitionExtent { log_end: seen.log_end, given })
     }
 
+    /// Call this before a client learns the newest message of a partition that is led here.
+    pub(crate) async fn look_for_newest(&self, (stream, partition): (StreamId, PartitionId)) {
+        let stream = self.replicas.streams.get_by_id(stream);
+        // The publishers of such a stream count on from the newest offset, whether it has a message or not.
+        let stream = stream.filter(|stream| !stream.settings.optimistic_concurrency_control);
+        if let Some(replica) = stream.and_then(|stream| stream.partition(partition)?.leading_replica().cloned()) {
+            let _ = timeout(LOOK_PATIENCE, replica.pass_empty_end()).await;
+        }
+    }
+
     /// The committed messages of those partitions that are led here, open or paused.
-    pub(crate) fn led_committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
+    pub(crate) async fn led_committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
+        let looks = stream::iter(partitions.clone()).for_each_concurrent(LAG_LOOKS_MAX, |it| self.look_for_newest(it));
+        let _ = timeout(LAG_LOOK_PATIENCE, looks).await;
         let range = |key @ (stream, partition): (StreamId, PartitionId)| {
             let stream = self.replicas.streams.get_by_id(stream)?;
             let replica = stream.partition(partition)?.leading_replica()?;

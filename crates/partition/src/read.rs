@@ -3,6 +3,7 @@
 mod batch_reads;
 mod both_tiers;
 mod delivery;
+mod empty_end;
 mod position;
 mod read_budget;
 mod reader;

@@ -1,17 +1,22 @@
 //! `backup`: states of the cluster that stay in the object store until they are deleted.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use liftbridge_client::archive::Backup;
 use liftbridge_client::{Client, Timestamp};
-use liftbridge_types::readable_size;
+use liftbridge_types::{duration_text, readable_size};
 use serde::Serialize;
 
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
-use crate::output::{Output, printable, table};
+use crate::output::{Output, note, printable, table};
 use crate::values;
 
-const WARNING_PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
+const WARNING_PATIENCE: Duration = Duration::from_secs(5);
+/// After this time, `create` names the transactions that it may be waiting for, and so many at most.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -50,7 +55,13 @@ struct DeletedView<'a> {
 pub(crate) async fn run(command: &BackupCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     match command {
         BackupCommand::Create { name } => {
-            let backup = BackupView::of(client.archive().create_backup(name).await?);
+            let archive = client.archive();
+            let mut creating = std::pin::pin!(archive.create_backup(name));
+            let created = tokio::select! {
+                created = &mut creating => created,
+                () = name_open_transactions(client) => creating.await,
+            };
+            let backup = BackupView::of(created?);
             output.result(&backup, || text([&backup]))
         }
         BackupCommand::List => {
@@ -62,6 +73,15 @@ pub(crate) async fn run(command: &BackupCommand, client: &Client, output: &mut O
             client.archive().delete_backup(name).await?;
             output.result(&DeletedView { deleted: name }, || format!("deleted backup `{name}`"))
         }
+    }
+}
+
+/// A backup waits for the transactions that were open at its start.
+async fn name_open_transactions(client: &Client) {
+    tokio::time::sleep(QUIET_TIME).await;
+    for open in client.list_transactions(Some(QUIET_TIME)).await.unwrap_or_default().iter().take(NAMED_MAX) {
+        let (name, timeout) = (printable(&open.name), duration_text(open.timeout));
+        note!("waiting for the transaction of `{name}`, whose time-out is {timeout}");
     }
 }
 

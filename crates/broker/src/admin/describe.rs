@@ -60,7 +60,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// Fails if the partition does not exist, or if this broker does not lead it at the moment. No broker counts as
     /// the leader of a paused partition.
-    pub fn describe_partition(
+    pub async fn describe_partition(
         self,
         _request: &Authorized<()>,
         stream: &str,
@@ -70,6 +70,7 @@ impl AdminCalls<'_> {
         let id = PartitionId::from_wire(partition).ok_or(DescribeError::NotFound)?;
         let agreed = stream.partition(id).ok_or(DescribeError::NotFound)?;
         let here = self.node.replicas.streams.get_with_id(&stream.name, stream.id).ok_or(DescribeError::NotLeader)?;
+        self.node.look_for_newest((stream.id, id)).await;
         let leading = here.partition(id).and_then(|partition| partition.replica_for(Purpose::Answer));
         match leading.ok_or(DescribeError::NotLeader)?.status().state {
             RunState::Open | RunState::Offline { .. } => Ok(describe_partition(id, agreed, Some(&here))),

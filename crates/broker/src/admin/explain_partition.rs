@@ -43,6 +43,7 @@ impl AdminCalls<'_> {
         explanation.own_log_end = readable.map(|replica| replica.status().log_end);
         match &agreed.leader {
             Some(leader) if *leader == self.node.member.id && !agreed_only && !agreed.paused => {
+                self.node.look_for_newest((stream.id, id)).await;
                 explanation.add_leaders(self.explain_led(replica).await);
                 let is_lapsed = explanation.obstacles.contains(&Obstacle::Leader(Wait::Lapsed));
                 let why = self.node.member.no_majority().filter(|_| is_lapsed);

@@ -26,7 +26,7 @@ const PROBE_INTERVAL: Duration = Duration::from_hours(1);
 const BUSY_BYTES_MIN: u64 = 1024 * 1024;
 /// How long a requested round waits for new leaders.
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
-/// How much longer a backup waits for a transaction. No other round runs meanwhile.
+/// How long a backup waits for a transaction.
 const TRANSACTION_PATIENCE: Duration = Duration::from_mins(16);
 
 /// The state of the task.
@@ -113,15 +113,58 @@ impl Uploader {
     }
 
     async fn upload_if_due(&mut self, node: &Node) {
-        let (access, began) = (&node.replicas.archive, Instant::now());
-        let Some((uploads, _)) = &mut self.announced else { return };
-        let (request, orders) = open_request(node).map_or_else(Default::default, |(at, orders)| (Some(at), orders));
-        if request.is_none() && began < self.next_round {
-            return;
+        let Some((request, orders)) = open_request(node) else { return self.upload_regularly(node, false).await };
+        let mut open = led_here(node);
+        let trouble = match self.upload_and_note(node, &mut open, &orders, true).await {
+            None => self.await_transactions(node, open, &orders).await,
+            trouble => trouble,
+        };
+        if let Some((uploads, _)) = &mut self.announced
+            && let Err(error) = uploads.begin(node).commit(Some(RoundAnswer { request, trouble })).await
+        {
+            tracing::warn!(%error, "the end of a round of uploads was not committed: trying again");
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
-        let is_whole = request.is_some() || self.has_failed;
-        let Some(partitions) = (if is_whole { Some(led_here(node)) } else { busy_partitions(node) }) else { return };
-        let trouble = upload(node, uploads, partitions, &orders).await.unwrap_or_else(|error| Some(error.to_string()));
+    }
+
+    /// A round that was not requested. Unless it is whole, only busy partitions take part.
+    async fn upload_regularly(&mut self, node: &Node, is_whole: bool) {
+        let is_whole = is_whole || self.has_failed;
+        if Instant::now() >= self.next_round
+            && let Some(mut open) = if is_whole { Some(led_here(node)) } else { busy_partitions(node) }
+        {
+            self.upload_and_note(node, &mut open, &Orders::default(), is_whole).await;
+        }
+    }
+
+    /// Uploads the rest of a backup. Regular rounds go on meanwhile, or one producer could fill the disks.
+    async fn await_transactions(&mut self, node: &Node, mut open: Vec<Led>, orders: &Orders) -> Option<String> {
+        let (began, mut last_whole) = (Instant::now(), Instant::now());
+        while !open.is_empty() {
+            if began.elapsed() > TRANSACTION_PATIENCE {
+                return Some("a transaction stays open: see `transactions list`".to_owned());
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let is_whole = last_whole.elapsed() >= node.replicas.archive.config.interval;
+            last_whole = if is_whole { Instant::now() } else { last_whole };
+            self.upload_regularly(node, is_whole).await;
+            if let trouble @ Some(_) = self.upload(node, &mut open, orders).await {
+                return trouble;
+            }
+        }
+        None
+    }
+
+    /// Like [`Self::upload`]. Also renews the backlog, and tells operators of a trouble.
+    async fn upload_and_note(
+        &mut self,
+        node: &Node,
+        open: &mut Vec<Led>,
+        orders: &Orders,
+        is_whole: bool,
+    ) -> Option<String> {
+        let (access, began) = (&node.replicas.archive, Instant::now());
+        let trouble = self.upload(node, open, orders).await;
         self.has_failed = trouble.is_some();
         if self.has_failed {
             self.next_round = Instant::now() + RETRY_PAUSE;
@@ -130,12 +173,13 @@ impl Uploader {
         }
         super::disks::measure(node);
         access.note(Task::Upload, trouble.clone());
-        if let Some(request) = request
-            && let Err(error) = uploads.begin(node).commit(Some(RoundAnswer { request, trouble })).await
-        {
-            tracing::warn!(%error, "the end of a round of uploads was not committed: trying again");
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        trouble
+    }
+
+    /// See [`upload`].
+    async fn upload(&mut self, node: &Node, open: &mut Vec<Led>, orders: &Orders) -> Option<String> {
+        let (uploads, _) = self.announced.as_mut().expect("a process uploads only after it has announced itself");
+        upload(node, uploads, open, orders).await.unwrap_or_else(|error| Some(error.to_string()))
     }
 }
 
@@ -167,16 +211,18 @@ fn busy_partitions(node: &Node) -> Option<Vec<Led>> {
 }
 
 /// Uploads until every partition has reached its goal. Returns the first reason why one was left out.
+/// The partitions that wait for a transaction stay in `open`.
 async fn upload(
     node: &Node,
     uploads: &mut Uploads,
-    mut open: Vec<Led>,
+    open: &mut Vec<Led>,
     orders: &Orders,
 ) -> Result<Option<String>, ArchiveError> {
     let (mut round, patience_end) = (uploads.begin(node), Instant::now() + LEADER_PATIENCE);
+    let mut held_back = Vec::new();
     while !open.is_empty() && node.member.lifecycle.is_running() {
         let mut is_waiting = true;
-        for mut led in std::mem::take(&mut open) {
+        for mut led in std::mem::take(open) {
             match led.add_to(&mut round, node, orders).await? {
                 Progress::Done => continue,
                 Progress::NotReady if Instant::now() > patience_end => {
@@ -185,11 +231,11 @@ async fn upload(
                         .get_or_insert_with(|| "a leader waits for its replicas, so it cannot upload".to_owned());
                     continue;
                 }
-                Progress::HeldBack if Instant::now() > patience_end + TRANSACTION_PATIENCE => {
-                    round.trouble.get_or_insert_with(|| "a transaction stays open: see `transactions list`".to_owned());
+                Progress::HeldBack => {
+                    held_back.push(led);
                     continue;
                 }
-                Progress::NotReady | Progress::HeldBack => {}
+                Progress::NotReady => {}
                 Progress::Partly => is_waiting = false,
             }
             open.push(led);
@@ -199,7 +245,8 @@ async fn upload(
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     }
-    Ok(round.trouble.or_else(|| (!open.is_empty()).then(|| "the server is stopping".to_owned())))
+    let is_stopping = !std::mem::replace(open, held_back).is_empty();
+    Ok(round.trouble.or_else(|| is_stopping.then(|| "the server is stopping".to_owned())))
 }
 
 impl Committer for Node {

@@ -79,6 +79,8 @@ struct Shown {
     view: Option<LogView>,
     /// The messages in the archive.
     archived: Option<Arc<ArchivePointer>>,
+    /// Committed offsets without a message, which were the last ones when a client asked.
+    empty_end: Range<Offset>,
     /// The size of the log when it was last closed.
     closed_bytes: u64,
     /// The offsets that are known to be unreadable. Kept while the log is closed.
@@ -107,6 +109,7 @@ impl PublishedState {
             log_start: Offset::ZERO,
             view: None,
             archived: None,
+            empty_end: Range::default(),
             closed_bytes: 0,
             damage: Damage::default(),
         };
@@ -137,7 +140,11 @@ impl PublishedState {
     /// The full status, now.
     pub fn status(&self) -> PartitionStatus {
         let shown = self.shown.lock();
-        let (seen, local_start) = (shown.seen.clone(), shown.view.as_ref().map_or(shown.log_start, LogView::log_start));
+        let (mut seen, local_start) =
+            (shown.seen.clone(), shown.view.as_ref().map_or(shown.log_start, LogView::log_start));
+        if seen.decided.visible_end == shown.empty_end.end {
+            seen.decided.visible_end = shown.empty_end.start;
+        }
         PartitionStatus {
             newest_end: seen.newest_end(),
             state: seen.state,
@@ -150,6 +157,15 @@ impl PublishedState {
             messages_received: shown.messages_received,
             subscription_count: self.subscription_count(),
         }
+    }
+
+    /// See [`Partition::pass_empty_end`](crate::Partition::pass_empty_end).
+    pub(crate) fn empty_end(&self) -> Range<Offset> {
+        self.shown.lock().empty_end.clone()
+    }
+
+    pub(crate) fn show_empty_end(&self, offsets: Range<Offset>) {
+        self.shown.lock().empty_end = offsets;
     }
 
     /// The messages in the archive, as the cluster has agreed on them.

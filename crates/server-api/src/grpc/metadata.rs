@@ -94,7 +94,7 @@ impl ApiService {
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let wire = request.into_inner();
         let admitted = ask(&caller, Need::on(Action::FetchPartitionMetadata, &wire.stream))?;
-        let described = self.broker.admin().describe_partition(&admitted, &wire.stream, wire.partition);
+        let described = self.broker.admin().describe_partition(&admitted, &wire.stream, wire.partition).await;
         let described = described.map_err(|error| status::of(&error))?;
         let mut metadata = convert::partition(described);
         if !wants_everything {

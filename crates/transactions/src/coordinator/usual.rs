@@ -2,7 +2,7 @@
 //! its next transaction has them all, and their joins need no further sync.
 //!
 //! The decision has only the partitions that have joined. A coordinator that takes over before it cannot tell them
-//! apart, so the others get a marker, too. That marker has no effect.
+//! apart, so the others get a marker, too. That marker takes an offset, and ends no batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -47,16 +47,19 @@ async fn a_file_is_stored_whole_or_not_at_all() {
     assert!(stored == lines, "{} lines", stored.len());
 }
 
+fn with_archive(folder: &str) -> Options {
+    std::fs::create_dir(folder).unwrap();
+    Options::default()
+        .with_config("storage.tiered.enabled: true\nstorage.tiered.remote.type: local")
+        .with_config(format!("storage.tiered.remote.path: {folder}"))
+}
+
 #[tokio::test]
 async fn the_files_and_the_backup_of_an_encrypted_tiered_stream_have_only_committed_messages() {
     let shared = TempDir::new().unwrap();
     let [keys, archive] = ["keys", "archive"].map(|name| shared.path().join(name).display().to_string());
     std::fs::write(&keys, format!("only {}", "0f".repeat(32))).unwrap();
-    std::fs::create_dir(&archive).unwrap();
-    let options = Options::default()
-        .with_config(format!("encryption.key.file: {keys}\nstreams.encryption: true"))
-        .with_config("storage.tiered.enabled: true\nstorage.tiered.remote.type: local")
-        .with_config(format!("storage.tiered.remote.path: {archive}"));
+    let options = with_archive(&archive).with_config(format!("encryption.key.file: {keys}\nstreams.encryption: true"));
     let site = Site::start_with(&options, "--segment-max-bytes 300").await;
     let mut producer = site.fill().await;
     site.run("backup create first").await;
@@ -77,10 +80,40 @@ async fn the_files_and_the_backup_of_an_encrypted_tiered_stream_have_only_commit
     site.settled().await;
     assert_eq!(site.run(&export).await, "a\nb\nc\n", "the last marker counts before any checkpoint");
 
-    site.run(&format!("restore --from {archive} --backup first --streams orders --as old-% --yes")).await;
-    for isolation in ["read_committed", "read_uncommitted"] {
-        assert_eq!(site.values(&format!("old-orders --isolation {isolation}")).await, ["a", "b"]);
+    for (stream, flags) in [("old-orders", "--as old-%"), ("copied-orders", "--as copied-% --copy")] {
+        let restore = format!("restore --from {archive} --backup first --streams orders {flags} --yes");
+        assert_says(&site.run(&restore).await, &["the cluster had transactions"]);
+        for isolation in ["read_committed", "read_uncommitted"] {
+            assert_eq!(site.values(&format!("{stream} --isolation {isolation}")).await, ["a", "b"]);
+        }
+        let described = site.client.fetch_partition_metadata(stream, PartitionId::default()).await.unwrap();
+        assert_eq!(described.high_watermark.get(), 5, "a reader never gets an offset after that of `b`");
     }
+}
+
+#[tokio::test]
+async fn a_backup_names_the_transaction_that_it_waits_for_and_regular_uploads_go_on() {
+    let shared = TempDir::new().unwrap();
+    let archive = shared.path().join("archive").display().to_string();
+    let site = Site::start_with(&with_archive(&archive).with_config("storage.tiered.upload.interval: 1s"), "").await;
+    let mut producer = site.producer("billing").await;
+    let open = site.written(&mut producer, "open").await;
+    let meanwhile = async {
+        let archived =
+            async || site.client.archive().describe_archived("invoices", PartitionId::default()).await.unwrap();
+        // These take longer than the command stays quiet.
+        for _ in 0..6 {
+            let before = archived().await;
+            site.run("publish invoices later --partition 0").await;
+            until("a regular upload", async || archived().await != before).await;
+        }
+        open.commit().await.unwrap();
+    };
+    let (backup, ()) = tokio::join!(run(&site.server, "backup create first"), meanwhile);
+    assert_says(&backup.stderr, &["waiting for the transaction of `billing`"]);
+    backup.succeeded();
+    site.run(&format!("restore --from {archive} --backup first --streams orders --as old-% --yes")).await;
+    assert_eq!(site.values("old-orders").await, ["open"]);
 }
 
 #[tokio::test]
@@ -89,7 +122,7 @@ async fn a_group_that_is_moved_to_the_end_of_a_paused_partition_gets_all_of_an_o
     let mut producer = site.producer("billing").await;
     let _open = site.written(&mut producer, "open").await;
     site.run("streams pause orders").await;
-    site.run("groups seek late --stream orders --to new --yes").await;
+    site.run("groups seek late --stream orders --to new").await;
     let position = site.client.fetch_group_position("late", "orders", PartitionId::default()).await.unwrap();
     assert_eq!(position.map(|next| next.get()), Some(0));
 }

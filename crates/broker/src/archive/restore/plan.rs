@@ -11,8 +11,7 @@ use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream};
 use crate::errors::ArchiveCallError::{self, Refused};
 use crate::node::Node;
-use crate::streams::is_half_restored;
-use crate::streams::is_reserved;
+use crate::streams::{TRANSACTIONS, is_half_restored, is_reserved};
 
 /// The memory for the blocks that a restore itself reads.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
@@ -259,11 +258,17 @@ impl Plan {
             bytes: amount.bytes,
             newest_time: stream.pointers.iter().filter(|it| it.manifest.is_some()).map(|it| it.newest_time).max(),
         };
+        let had_transactions = self.catalogue.streams.iter().any(|it| it.definition.name.as_str() == TRANSACTIONS.name);
+        let of_transactions = had_transactions.then(|| {
+            "the cluster had transactions. If producers ran during the upload, some partitions may lack their part of \
+             one, and positions may not match outputs"
+                .to_owned()
+        });
         Restored {
             cluster_id: self.catalogue.cluster_id.clone(),
             time: self.catalogue.time,
             streams: self.streams.iter().map(described).collect(),
-            notes: self.notes.clone(),
+            notes: self.notes.iter().cloned().chain(of_transactions).collect(),
         }
     }
 }

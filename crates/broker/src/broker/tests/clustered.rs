@@ -17,6 +17,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures_util::FutureExt as _;
 use liftbridge_metadata_raft::{Command, FEATURE_LEVEL, SetReadonly};
 use liftbridge_partition::{NoMajority, PartitionLinks, PartitionMessage};
 use liftbridge_types::Timestamp;
@@ -281,7 +282,7 @@ async fn any_broker_takes_publishes_for_a_partition_that_another_one_leads() {
     let leader = cluster.leader(&cluster.brokers[0], "orders").unwrap();
     for broker in &cluster.brokers {
         let subscribed = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.map(drop);
-        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).await.map(drop);
         if *broker.id() == leader {
             assert_eq!(values(broker, "orders", 0).await, ["x"; 3]);
             assert_eq!(described, Ok(()));
@@ -422,8 +423,8 @@ async fn a_broker_that_is_cut_off_is_led_without_and_comes_back_in_sync() {
     cluster.network.let_back(&lost);
     cluster.until("all are in sync again", |broker| in_sync(broker, "orders") == 3).await;
     let leads_again = |broker: &Broker| {
-        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0);
-        *broker.id() != lost || described.is_ok()
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).now_or_never();
+        *broker.id() != lost || described.is_some_and(|described| described.is_ok())
     };
     cluster.until("its leadership is given back", leads_again).await;
     assert_eq!(values(old, "orders", 0).await, ["before", "after"]);

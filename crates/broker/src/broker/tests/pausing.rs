@@ -12,7 +12,7 @@ async fn publishing_resumes_one_partition_or_all_of_them() {
     assert_eq!(paused(&broker, "orders"), [true, true, true]);
     let refused = broker.reading().subscribe(Authorized::internal(reading("orders", 0))).await.unwrap_err();
     assert_eq!(refused, SubscribeError::Paused);
-    let refused = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0);
+    let refused = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).await;
     assert_eq!(refused, Err(DescribeError::NotLeader));
     assert_eq!(publish_ok(&broker, "orders", 0, "after").await, 1);
     assert_eq!(paused(&broker, "orders"), [false, true, true]);

@@ -22,11 +22,11 @@ async fn a_new_stream_is_described_by_its_defaults() {
     );
     assert_eq!((partition.visible_end, partition.newest_end), (Some(Offset::ZERO), Some(Offset::ZERO)));
     assert!(!partition.paused && !partition.readonly);
-    assert_eq!(broker.admin().describe_partition(&Authorized::internal(()), "orders", 1).as_ref(), Ok(partition));
+    assert_eq!(broker.admin().describe_partition(&Authorized::internal(()), "orders", 1).await.as_ref(), Ok(partition));
     let brokers = broker.admin().describe_brokers(&Authorized::internal(()));
     assert_eq!((brokers.len(), brokers[0].partition_count, brokers[0].leader_count), (1, 2, 2));
     for (stream, partition) in [("orders", 2), ("orders", -1), ("bills", 0)] {
-        let described = broker.admin().describe_partition(&Authorized::internal(()), stream, partition);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), stream, partition).await;
         assert_eq!(described, Err(DescribeError::NotFound), "{stream}/{partition}");
     }
     assert!(broker.admin().describe_stream(&Authorized::internal(()), "bills").is_none());

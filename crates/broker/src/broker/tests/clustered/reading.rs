@@ -28,7 +28,7 @@ async fn a_leader_that_compares_its_log_with_others_is_not_read_from() {
             let refused = broker.reading().subscribe(Authorized::internal(request)).await.map(drop);
             assert_eq!(refused, Err(SubscribeError::NotLeader));
         }
-        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).map(drop);
+        let described = broker.admin().describe_partition(&Authorized::internal(()), "orders", 0).await.map(drop);
         assert_eq!(described, Err(DescribeError::NotLeader));
     }
     cluster.network.loses_partitions.store(false, Ordering::SeqCst);

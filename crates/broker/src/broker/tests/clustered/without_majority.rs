@@ -44,7 +44,10 @@ async fn assert_takes_nothing(broker: &Broker, why: &NoMajority) {
         let read = broker.reading().subscribe(Authorized::internal(from_replica)).await.map(drop);
         assert_eq!(read, Err(SubscribeError::NotLeader), "{name}");
     }
-    assert_eq!(broker.admin().describe_partition(&internal(), "orders", 0).map(drop), Err(DescribeError::NotLeader));
+    assert_eq!(
+        broker.admin().describe_partition(&internal(), "orders", 0).await.map(drop),
+        Err(DescribeError::NotLeader)
+    );
 }
 
 /// Asserts that a change of the metadata is refused with this reason before the client's deadline.

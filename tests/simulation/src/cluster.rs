@@ -9,11 +9,13 @@
 //! without losing anything. The rules that must hold are in [`checkers`], each in its own file.
 
 mod accident;
+mod bucket;
 mod checkers;
 mod consumer;
 mod excuse;
 mod links;
 mod medium;
+mod member;
 mod network;
 mod outbox;
 mod parcel;

@@ -82,6 +82,11 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
         ("positions of transactions", 200),
         ("outputs read by clients", 500),
         ("gaps of compacted outputs", 50),
+        ("blocks checked in the archive", 50),
+        ("outputs read before a local start", 200),
+        ("names that are used once", 500),
+        ("partitions given to Kafka's members", 50),
+        ("settled groups of Kafka's", 4),
     ];
     for (name, least) in reached {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");

@@ -1,6 +1,7 @@
 //! The process of a server, from a start to its end: a real broker with its gate and Kafka's listener. The world gives
 //! it time and packets, and decides when its tasks, its raft node and its partitions work.
 
+mod archive;
 mod client;
 mod kafka;
 mod publishing;
@@ -21,11 +22,12 @@ use liftbridge_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::bucket::Bucket;
 use super::links::{Links, address};
 use super::medium::Witness;
 use super::outbox::{Outbox, Power};
 use super::replica::Replica;
-use super::settings::{Settings, kafka_config};
+use super::settings::{Settings, archive_config, kafka_config};
 use super::tasks::Tasks;
 use super::words::{Packet, PartitionKey, Said, broker};
 pub(super) use client::Client;
@@ -43,6 +45,7 @@ pub(super) struct Beginning {
     pub(super) number: u64,
     pub(super) power: Power,
     pub(super) settings: Settings,
+    pub(super) bucket: Option<Bucket>,
     /// The servers that it asks to let it in. Without any, it founds the cluster.
     pub(super) join: Vec<u64>,
     /// Whether it offers only the old feature level.
@@ -99,11 +102,12 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn start(beginning: Beginning) -> Self {
-        let Beginning { number, power, settings, join, holds_level, life, time } = beginning;
+        let Beginning { number, power, settings, bucket, join, holds_level, life, time } = beginning;
         let outbox = Outbox::new(power.clone());
         let witness = Witness::new(number, outbox.clone(), power.volume.clone(), settings.sync);
         let links = Links::new(outbox.clone(), Arc::clone(&witness), life);
         let mut config = settings.of_server(broker(number), power.volume.clone(), power.boot());
+        config.archive = bucket.map(archive_config).unwrap_or_default();
         config.cluster.peers = Arc::clone(&links) as _;
         config.cluster.peer_address = Some(address(number));
         config.cluster.join = join.into_iter().map(address).collect();

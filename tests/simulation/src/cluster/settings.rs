@@ -5,14 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::{
-    ActivityConfig, BrokerConfig, ClusterConfig, CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfig, SyncRules,
+    ActivityConfig, ArchiveConfig, BrokerConfig, ClusterConfig, CursorsConfig, GroupTimeouts, ProducerLimits,
+    ScrubConfig, SyncRules,
 };
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_dice::Dice;
 use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
+use liftbridge_transactions::Rules;
 use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamSettings};
 
+use super::bucket::{Bucket, URL};
 use super::checkers::PublishedActivity;
+use super::member::SESSION;
 
 /// How long an in-sync replica may lag.
 const LAG_MAX: Duration = Duration::from_secs(3);
@@ -21,6 +25,8 @@ pub(super) const GROUP_TIMEOUTS: GroupTimeouts =
     GroupTimeouts { consumer: Duration::from_secs(1), coordinator: Duration::from_secs(5) };
 /// After how many commands a snapshot is taken. This is low, so that servers that lag behind get the whole state.
 const SNAPSHOT_THRESHOLD: u64 = 25;
+/// How many transactional names a coordinator has room for. Each takes more than 512 bytes.
+pub(super) const NAMES_MAX: u64 = 8;
 
 /// The configuration that all servers of a world share.
 #[derive(Clone, Copy, Debug)]
@@ -144,9 +150,8 @@ impl Settings {
 
     /// The configuration of one server. `boot` is the number of its machine's boot.
     pub(super) fn of_server(&self, id: BrokerId, volume: FaultyVolume, boot: u64) -> BrokerConfig {
-        let key = MasterKey::new("simulated", &[7; 32]).expect("32 bytes are a key");
         BrokerConfig {
-            keys: KeyRing::new(vec![key]).expect("there is one"),
+            keys: keys(),
             stream_defaults: StreamSettings {
                 retention_max_messages: self.messages_kept,
                 retention_max_age: None,
@@ -166,6 +171,8 @@ impl Settings {
             replica_window_bytes: self.window_bytes,
             snapshot_threshold: SNAPSHOT_THRESHOLD,
             group_timeouts: GROUP_TIMEOUTS,
+            kafka_groups: group_rules(),
+            transactions: Rules { bytes_max: NAMES_MAX * 512, expiry_min: Duration::from_secs(1), ..Rules::default() },
             cursors: CursorsConfig { partitions: 2, replicas: 3 },
             activity: self.publishes_activity.then_some(ActivityConfig {
                 publish_timeout: Duration::from_secs(2),
@@ -184,6 +191,25 @@ impl Settings {
     }
 }
 
+pub(super) fn keys() -> KeyRing {
+    let key = MasterKey::new("simulated", &[7; 32]).expect("32 bytes are a key");
+    KeyRing::new(vec![key]).expect("there is one")
+}
+
+pub(super) fn archive_config(bucket: Bucket) -> ArchiveConfig {
+    let (stores, url, interval) = (Arc::new(bucket), Some(URL.to_owned()), Duration::from_secs(2));
+    ArchiveConfig { stores, url, interval, ..ArchiveConfig::default() }
+}
+
+fn group_rules() -> GroupRules {
+    GroupRules {
+        consumer_session_timeout_ms: SESSION.as_millis().try_into().expect("it is short"),
+        // Offsets must outlast a clock that is years ahead.
+        offsets_retention_ms: i64::MAX,
+        ..GroupRules::default()
+    }
+}
+
 /// The configuration of a server's listener for Kafka's clients. Its port is the number of the server.
 pub(super) fn kafka_config(server: u64) -> KafkaConfig {
     let address = HostPort { host: "server".to_owned(), port: server.try_into().expect("there are few") };
@@ -192,7 +218,6 @@ pub(super) fn kafka_config(server: u64) -> KafkaConfig {
         connections_max: 1000,
         request_bytes_max: 1024 * 1024,
         topics: TopicDefaults { is_auto_created: false, partitions: 1, replicas: 3 },
-        // Offsets must outlast a clock that is years ahead.
-        groups: GroupRules { offsets_retention_ms: 100 * 365 * 24 * 3_600_000, ..GroupRules::default() },
+        groups: group_rules(),
     }
 }

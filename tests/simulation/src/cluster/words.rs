@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use liftbridge_broker::calls::{Answer, Call};
 use liftbridge_broker::{CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishOutcome};
+use liftbridge_kafka_codec::messages::consumer_group_heartbeat;
 use liftbridge_metadata_raft::{Applied, ProposalOutcome};
 use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
@@ -127,6 +128,16 @@ pub(super) struct Read {
     pub(super) end: Option<Offset>,
 }
 
+/// A block in the archive.
+#[derive(Debug)]
+pub(super) struct Archived {
+    pub(super) read: Read,
+    /// Whether each offset has its batch.
+    pub(super) is_whole: bool,
+    /// Whether no batch has a flag of transactions.
+    pub(super) is_plain: bool,
+}
+
 /// The ways to read a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadWay {
@@ -201,6 +212,7 @@ pub(super) enum Said {
         receipt: Receipt,
     },
     Read(Read),
+    Archived(Archived),
     /// To a client of Kafka's: the partition does not have this offset.
     OutOfRange {
         partition: PartitionKey,
@@ -208,6 +220,12 @@ pub(super) enum Said {
     },
     /// To such a client: this server coordinates its group.
     Coordinator(u64),
+    /// To a member of a Kafka group, with the server that it should ask next.
+    Heard {
+        request: u64,
+        response: Option<consumer_group_heartbeat::Response>,
+        coordinator: Option<u64>,
+    },
     /// The answer to a request about a bookmark.
     Bookmark {
         bookmark: Bookmark,

@@ -13,6 +13,7 @@ mod handover;
 mod healing;
 mod judging;
 mod last_transactions;
+mod members;
 mod operator;
 mod producer_judging;
 mod producers;
@@ -33,6 +34,7 @@ use liftbridge_metadata_raft::ClusterState;
 use liftbridge_types::{Offset, StreamId, StreamName};
 
 use super::accident::Accident;
+use super::bucket::Bucket;
 use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
     AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPlace,
@@ -48,6 +50,7 @@ use super::settings::{Repeating, Settings};
 use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
 use crate::trace::Trace;
 use clocks::Clocks;
+use members::Members;
 use producers::Producers;
 use reading::Question;
 use transacting::Transacting;
@@ -107,6 +110,8 @@ pub(super) struct World {
     clocks: Clocks,
     servers: BTreeMap<u64, Server>,
     network: Network,
+    /// Half of the worlds with transactions have an archive.
+    bucket: Option<Bucket>,
     rules: Rules,
     trace: Trace,
     /// The time of the last acknowledgement under `ALL`, by partition.
@@ -139,6 +144,7 @@ pub(super) struct World {
     removals: BTreeMap<u64, u64>,
     removal_forced: BTreeSet<u64>,
     consumers: Vec<Consumer>,
+    members: Members,
     producers: Producers,
     transacting: Transacting,
     /// Partitions with records that could not be read when a server first showed them as committed.
@@ -183,6 +189,7 @@ impl World {
             clocks: Clocks::new(seed),
             servers,
             network: Network::new(),
+            bucket: seed.is_multiple_of(6).then(|| Bucket::new(seed)),
             rules: Rules::default(),
             trace: Trace::default(),
             acked_at: BTreeMap::new(),
@@ -204,6 +211,7 @@ impl World {
             removals: BTreeMap::new(),
             removal_forced: BTreeSet::new(),
             consumers: consumers::all(),
+            members: Members::of_seed(seed),
             producers: Producers::default(),
             transacting: Transacting::of_seed(seed),
             unseen: BTreeSet::new(),
@@ -288,6 +296,7 @@ impl World {
         self.check_suspects()?;
         self.finish_power_cuts();
         self.let_consumers_work()?;
+        self.let_members_work()?;
         self.let_transactors_work()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
@@ -386,11 +395,12 @@ impl World {
         let first = self.dice.index(join.len());
         join.rotate_left(first);
         join.retain(|_| self.lives > FOUNDER);
-        let (life, holds_level) = (self.lives, self.holds_level(number));
+        let (life, holds_level, bucket) = (self.lives, self.holds_level(number), self.bucket.clone());
         let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
         server.paused = false;
         let (power, settings, time) = (server.power.clone(), server.settings, server.time(self.now));
-        server.process = Some(Process::start(Beginning { number, power, settings, join, holds_level, life, time }));
+        server.process =
+            Some(Process::start(Beginning { number, power, settings, bucket, join, holds_level, life, time }));
         self.with(number, Process::work)
     }
 

@@ -2,7 +2,9 @@
 
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaHead, KafkaWriter};
 use liftbridge_commitlog::kafka_time;
-use liftbridge_kafka_codec::messages::{fetch, find_coordinator, offset_commit, offset_fetch, produce};
+use liftbridge_kafka_codec::messages::{
+    consumer_group_heartbeat, fetch, find_coordinator, offset_commit, offset_fetch, produce,
+};
 use liftbridge_kafka_codec::{Call, ErrorCode, Frame, Records, RequestHeader, decode_response, read_body, read_length};
 use liftbridge_types::{AckPolicy, Offset};
 
@@ -16,6 +18,7 @@ const FETCH_VERSION: i16 = 11;
 const PRODUCE_VERSION: i16 = 9;
 const OFFSETS_VERSION: i16 = 7;
 const FIND_VERSION: i16 = 3;
+const HEARTBEAT_VERSION: i16 = 1;
 /// The buffer of a connection. It is small, so that frames cross it in pieces.
 const BUFFER_BYTES: usize = 1000;
 
@@ -104,6 +107,13 @@ impl Client {
         let asked = find_coordinator::Request { key: group.to_owned(), ..Default::default() };
         let response = self.call(FIND_VERSION, &asked).await?;
         response.error_code.check().ok().and(response.port.try_into().ok())
+    }
+
+    pub(in crate::cluster) async fn send_heartbeat(
+        &self,
+        heartbeat: &consumer_group_heartbeat::Request,
+    ) -> Option<consumer_group_heartbeat::Response> {
+        self.call(HEARTBEAT_VERSION, heartbeat).await
     }
 
     /// Commits an offset for a group without members.

@@ -96,6 +96,13 @@ impl Client {
         Some(found.position.try_into().unwrap_or(0))
     }
 
+    /// Opens a name that is never used again, as Flink does. Its owner is not that of the other names.
+    pub(in crate::cluster) async fn open_new_name(self, number: u64) {
+        let open = OpenName { name: format!("checkpoint-{number}"), timeout: 1000, ..OpenName::default() };
+        let open = self.caller.admit_open_name(open).expect("a local client passes every rule");
+        let _ = self.broker.transactions().open(open).await;
+    }
+
     /// An operator's request. The coordinator's records show its effect.
     pub(in crate::cluster) async fn change_name(self, dialect: Dialect, change: Change) {
         let change = ChangeName { name: name_of(dialect), of_client: None, change };

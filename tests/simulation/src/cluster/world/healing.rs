@@ -41,6 +41,7 @@ impl World {
         self.become_well()?;
         self.disturb_consumers_only()?;
         self.become_well()?;
+        self.let_members_settle()?;
         self.let_messages_grow_old()?;
         if self.try_full_disk()? {
             self.become_well()?;

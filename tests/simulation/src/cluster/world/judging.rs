@@ -23,6 +23,8 @@ impl World {
             Said::Position { least, found } => self.on_position(least, found),
             Said::Read(read) if is_output(self.stream_of(read.partition)) => self.on_output_read(&read),
             Said::Read(read) => self.on_read(&read),
+            Said::Archived(block) => self.on_archived(&block),
+            Said::Heard { request, response, coordinator } => self.on_heard(request, response, coordinator),
             Said::OutOfRange { partition, offset } => self.on_out_of_range(partition, offset),
             Said::Coordinator(coordinator) => {
                 self.kafka_coordinator = Some(coordinator);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use liftbridge_metadata_raft::{Command, CreateStream, DeleteStream, ReplicaCount};
 use liftbridge_transactions::{Change, Dialect, LastMessage, Name, Outcome, Serial};
 use liftbridge_types::{Offset, PartitionId, SettingOverrides, Stamp, StreamName, Subject};
@@ -67,6 +68,9 @@ impl World {
                     compact_enabled: Some(name == COMPACTED_OUTPUT),
                     encryption: self.dice.percent(25).then_some(true),
                     optimistic_concurrency_control: Some(false),
+                    tiered: Some(self.bucket.is_some()),
+                    local_retention: Some(Duration::from_secs(1)),
+                    retention_max_messages: (self.bucket.is_some() && name == OUTPUT).then_some(0),
                     segment_max_bytes: Some(500),
                     cleaner_interval: Some(Duration::from_millis(500)),
                     ..SettingOverrides::default()
@@ -99,8 +103,21 @@ impl World {
                 let change = checkers::Change::Delete(OUTPUT.to_owned());
                 self.ask(Command::DeleteStream(DeleteStream { name }), Some(change)).map(drop)
             }
+            95..100 => self.read_archive(),
+            100..200 => {
+                self.requests += 1;
+                let number = self.requests;
+                self.serve_anywhere(|client| client.open_new_name(number))
+            }
             _ => Ok(()),
         }
+    }
+
+    fn read_archive(&mut self) -> Result<(), String> {
+        let Some((bucket, target)) = self.bucket.clone().zip(self.some_target(Replica::is_output)) else {
+            return Ok(());
+        };
+        self.serve_anywhere(|client| client.read_archive(bucket, target).map(drop))
     }
 
     fn transact(&mut self, index: usize) -> Result<(), String> {

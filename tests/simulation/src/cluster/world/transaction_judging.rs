@@ -11,8 +11,9 @@ use crate::cluster::checkers::Verdict;
 use crate::cluster::excuse::Excuse;
 use crate::cluster::network::Meddling;
 use crate::cluster::parcel::number_of;
+use crate::cluster::settings::NAMES_MAX;
 use crate::cluster::transactor::{TransactionId, name_of};
-use crate::cluster::words::{CURSORS, PartitionKey, Read, ReadWay, TRANSACTIONS, is_output};
+use crate::cluster::words::{Archived, CURSORS, OUTPUT, PartitionKey, Read, ReadWay, TRANSACTIONS, is_output};
 use crate::read_back::Seen;
 
 /// The key of the record that a coordinator writes before it tells a leader to end a transaction.
@@ -26,6 +27,11 @@ impl World {
     /// Whether transactions depend on this partition.
     pub(super) fn serves_transactions(&self, partition: PartitionKey) -> bool {
         is_output(self.stream_of(partition)) || [TRANSACTIONS, CURSORS].contains(&self.stream_of(partition))
+    }
+
+    /// Whether its files leave the disks, and the archive keeps all its messages.
+    pub(super) fn is_kept_in_archive(&self, partition: PartitionKey) -> bool {
+        self.bucket.is_some() && self.stream_of(partition) == OUTPUT
     }
 
     pub(super) fn has_given_up_transactions(&self) -> bool {
@@ -46,6 +52,10 @@ impl World {
         let name = Name::decode(seen.value.clone().into());
         tracing::debug!("{:?} {partition} commits at {}: {name:?}", self.now, seen.offset);
         self.transacting.slots.insert((partition.partition, seen.key.clone()), name.clone());
+        self.check_keys(partition)?;
+        if name.as_ref().is_some_and(|name| name.name.starts_with("checkpoint")) {
+            self.count("names that are used once");
+        }
         if seen.key == PROOF_KEY {
             let is_repair = self.network.meddling == Meddling::NoMarkers;
             self.count(if is_repair {
@@ -72,6 +82,15 @@ impl World {
             });
         }
         Ok(())
+    }
+
+    /// Compaction keeps each key for ever, so ever new names must not get ever new keys.
+    fn check_keys(&self, partition: PartitionKey) -> Verdict {
+        let slots = self.transacting.slots.keys().filter(|(of, key)| *of == partition.partition && key != PROOF_KEY);
+        match slots.count() as u64 {
+            count if count > NAMES_MAX => Err(format!("{partition} has {count} keys for at most {NAMES_MAX} names")),
+            _ => Ok(()),
+        }
     }
 
     /// Checks a message below the high watermark of a stream with transactions.
@@ -120,9 +139,27 @@ impl World {
                 .on_read(*partition, *offset, number_of(value).unwrap_or_default())
                 .map_err(of_reader)?;
             self.count(if *way == ReadWay::Log { "outputs checked in logs" } else { "outputs read by clients" });
+            if *way != ReadWay::Log && self.log_starts.get(partition).is_some_and(|start| offset < start) {
+                self.count("outputs read before a local start");
+            }
             next = offset.next();
         }
         self.on_passed(read, next..end.unwrap_or(next)).map_err(of_reader)
+    }
+
+    /// The archive has no filter. So a block must have just the committed messages, and nothing of a transaction.
+    pub(super) fn on_archived(&mut self, Archived { read, is_whole, is_plain }: &Archived) -> Verdict {
+        let in_archive = |broken: &str| format!("the archive of {} from {}: {broken}", read.partition, read.from);
+        self.count("blocks checked in the archive");
+        if !is_plain {
+            return Err(in_archive("a batch has a flag of transactions"));
+        }
+        if *is_whole {
+            return self.on_output_read(read).map_err(|broken| in_archive(&broken));
+        }
+        let has_rotted = self.transacting.rotted.iter().any(|(_, key)| *key == read.partition);
+        let is_excused = self.excuses(Excuse::Rot, has_rotted) || self.has_given_up_transactions();
+        if is_excused { Ok(()) } else { Err(in_archive("some offsets have no batch")) }
     }
 
     fn on_passed(&mut self, Read { way, partition, .. }: &Read, mut offsets: Range<Offset>) -> Verdict {

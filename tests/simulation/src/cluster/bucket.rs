@@ -1,0 +1,99 @@
+//! An object store in memory, which all servers of a world share. Its requests take time, and some fail before or
+//! after their effect.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_dice::Dice;
+use liftbridge_tiered_storage::{Cause, Listed, Operation, Store, StoreError, StoreFuture, Stores};
+use parking_lot::Mutex;
+
+pub(super) const URL: &str = "s3://simulated";
+const DELAY_MAX_MS: u64 = 40;
+const FAULT_PERCENT: u64 = 2;
+
+type Objects = BTreeMap<String, Bytes>;
+
+/// A handle to the store.
+#[derive(Clone, Debug)]
+pub(super) struct Bucket {
+    objects: Arc<Mutex<Objects>>,
+    dice: Arc<Mutex<Dice>>,
+}
+
+impl Bucket {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { objects: Arc::default(), dice: Arc::new(Mutex::new(Dice::new(seed))) }
+    }
+
+    fn request<'a, T: Send>(
+        &'a self,
+        operation: Operation,
+        effect: impl FnOnce(&mut Objects) -> Option<T> + Send + 'a,
+    ) -> StoreFuture<'a, T> {
+        let answer = async move {
+            self.travel().await?;
+            let result = effect(&mut self.objects.lock());
+            self.travel().await?;
+            result.ok_or(Cause::Missing)
+        };
+        Box::pin(async move { answer.await.map_err(|cause| StoreError { url: URL.to_owned(), operation, cause }) })
+    }
+
+    /// The way of a request or of its answer.
+    async fn travel(&self) -> Result<(), Cause> {
+        let delay = Duration::from_millis(self.dice.lock().below(DELAY_MAX_MS));
+        tokio::time::sleep(delay).await;
+        let is_lost = self.dice.lock().percent(FAULT_PERCENT);
+        if is_lost { Err(Cause::Unreachable("a packet is lost".to_owned())) } else { Ok(()) }
+    }
+}
+
+impl Stores for Bucket {
+    fn open(&self, _url: &str) -> Result<Arc<dyn Store>, String> {
+        Ok(Arc::new(self.clone()))
+    }
+}
+
+impl Store for Bucket {
+    fn url(&self) -> &str {
+        URL
+    }
+
+    fn put<'a>(&'a self, name: &'a str, content: Bytes) -> StoreFuture<'a, ()> {
+        self.request(Operation::Put, move |objects| {
+            objects.insert(name.to_owned(), content);
+            Some(())
+        })
+    }
+
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
+        self.request(Operation::Get, move |objects| {
+            let (object, range) = (objects.get(name)?, range.unwrap_or(0..u64::MAX));
+            let within = |position| usize::try_from(position).unwrap_or(usize::MAX).min(object.len());
+            Some(object.slice(within(range.start)..within(range.end)))
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {
+        let listed = move |(name, content): (&String, &Bytes)| {
+            let name = name.strip_prefix(folder)?.strip_prefix('/')?.to_owned();
+            Some(Listed { name, bytes: content.len() as u64 })
+        };
+        self.request(Operation::List, move |objects| Some(objects.iter().filter_map(listed).collect()))
+    }
+
+    fn folders(&self) -> StoreFuture<'_, Vec<String>> {
+        unreachable!("only a restore looks for clusters")
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> StoreFuture<'a, ()> {
+        self.request(Operation::Delete, move |objects| {
+            objects.remove(name);
+            Some(())
+        })
+    }
+}

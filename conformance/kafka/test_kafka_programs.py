@@ -1,21 +1,14 @@
 """Apache Kafka's own tools, Kafka Streams, and Debezium in Kafka Connect."""
 
-import os
-import pwd
 import re
-import shutil
-import signal
-import tempfile
-from contextlib import suppress
 from pathlib import Path
 
-import httpx
 import pytest
 
-from brokers import background, java, tool, write_properties
+from brokers import background, java, tool
 from clients import Admin, commit, numbered, produce, read, values
-from parts import Part, free_port
-from server import DEADLINE, run, wait_until
+from debezium import Debezium
+from server import DEADLINE, wait_until
 
 
 def test_client_compatibility_test(server):
@@ -113,55 +106,16 @@ def test_kafka_streams_gets_its_state_back_from_the_changelog(server, cleanup, t
     assert admin.configs("words-words-repartition")["retention.ms"] == "-1"
 
 
-@pytest.fixture
-def postgres(cleanup, tmp_path):
-    """Returns its port, and a function that runs SQL."""
-    programs, port = sorted(Path("/usr/lib/postgresql").glob("*/bin"))[-1], str(free_port(cleanup))
-    # PostgreSQL does not run as root, and another user cannot enter pytest's directories.
-    data = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="liftbridge-postgres-")))
-    options = {"cwd": data, "env": {"LC_ALL": "C"}}
-    if os.geteuid() == 0:
-        shutil.chown(data, "nobody")
-        options |= {"user": "nobody", "group": pwd.getpwnam("nobody").pw_gid}
-    run(programs / "initdb", "--no-sync", "--auth=trust", "--username=shop", "-D", data, **options)
-    command = [programs / "postgres", "-F", "-D", data, "-h", "127.0.0.1", "-p", port, "-k", "", "--wal_level=logical"]
-    Part(cleanup, command, tmp_path / "postgres.log", "is ready to accept", signal.SIGQUIT, **options)
-    return port, lambda sql: run(programs / "psql", "-h", "127.0.0.1", "-p", port, "-U", "shop", "-c", sql, "postgres")
-
-
 @pytest.mark.full
-def test_debezium_in_connect_goes_on_from_its_offsets_after_a_kill(server, postgres, cleanup, tmp_path):
-    (port, sql), url = postgres, f"http://127.0.0.1:{free_port(cleanup)}"
-    worker = {"bootstrap.servers": server.address, "group.id": "connect", "listeners": url}
-    worker |= {"offset.flush.interval.ms": 200, "plugin.discovery": "service_load"}
-    worker |= {"scheduled.rebalance.max.delay.ms": 0}
-    worker |= {f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ["key", "value"]}
-    for kind in ["config", "offset", "status"]:
-        worker |= {f"{kind}.storage.topic": f"connect-{kind}", f"{kind}.storage.replication.factor": 1}
-    worker["offset.storage.partitions"] = 1
-    properties = write_properties(tmp_path / "w", worker)
-    command = java("org.apache.kafka.connect.cli.ConnectDistributed", properties, log="info")
-    start = lambda: background(cleanup, command, tmp_path / "connect.log", "Finished starting connectors")  # noqa: E731
-    connector = {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput"}
-    connector |= {"database.hostname": "127.0.0.1", "database.port": port, "database.user": "shop"}
-    connector |= {"database.dbname": "postgres", "topic.prefix": "shop"}
-
-    def is_created():
-        with suppress(httpx.TransportError):
-            return httpx.put(f"{url}/connectors/shop/config", json=connector, timeout=DEADLINE).is_success
-
-    def changes():
-        rows = values(server, "shop.public.orders") if Admin(server).partitions("shop.public.orders") else []
-        return [b" ".join(re.search(rb"after=Struct\{id=(\d+).*op=(\w)", row).groups()).decode() for row in rows]
-
-    sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
-    process = start()
-    wait_until(is_created, "the connector")
-    wait_until(lambda: changes() == ["1 r"], "the snapshot")
-    sql("INSERT INTO orders VALUES (2)")
+def test_debezium_in_connect_goes_on_from_its_offsets_after_a_kill(server, cleanup, tmp_path):
+    debezium = Debezium(cleanup, server, tmp_path)
+    debezium.insert([1])
+    process = debezium.start()
+    wait_until(lambda: debezium.changes() == [(1, "r")], "the snapshot")
+    debezium.insert([2])
     wait_until(lambda: any(b'"INSERT"' in offset for offset in values(server, "connect-offset")), "a stored offset")
     process.kill()
-    sql("INSERT INTO orders VALUES (3)")
-    start()
-    wait_until(lambda: "3 c" in changes(), "the change after the restart")
-    assert changes() == ["1 r", "2 c", "3 c"]
+    debezium.insert([3])
+    debezium.start()
+    wait_until(lambda: (3, "c") in debezium.changes(), "the change after the restart")
+    assert debezium.changes() == [(1, "r"), (2, "c"), (3, "c")]

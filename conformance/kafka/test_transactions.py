@@ -11,11 +11,11 @@ import pytest
 from brokers import background, java, tool
 from clients import Admin, code_of, config, consumer, numbered, produce, values
 from confluent_kafka import Producer
+from copy_jobs import add_input, create_input_and_output, output
 from kafka import KafkaConsumer, KafkaProducer
 from server import DEADLINE, run, wait_until
 
 HERE = Path(__file__).parent
-PARTITIONS = 3
 # Each client writes one transaction for each of these values. The programs in `go` and `node` have the same ones.
 TOPIC, WRITTEN, COMMITTED = "exchange", [b"first", b"aborted", b"last"], [b"first", b"last"]
 
@@ -24,20 +24,6 @@ def transactional(broker, name):
     producer = Producer(config(broker, transactional_id=name))
     producer.init_transactions(DEADLINE)
     return producer
-
-
-def create_input_and_output(broker):
-    for topic in ["input", "output"]:
-        Admin(broker).create(topic, PARTITIONS)
-
-
-def add_input(broker, numbers):
-    records = [{"key": b"%d" % it, "value": b"%d" % it, "partition": it % PARTITIONS} for it in numbers]
-    produce(broker, "input", records, enable_idempotence=True)
-
-
-def output(broker, **more):
-    return sorted(int(it) for partition in range(PARTITIONS) for it in values(broker, "output", partition, **more))
 
 
 def test_a_copy_job_is_exact_after_an_abort_a_replacement_and_a_kill_of_the_server(server):

@@ -9,8 +9,12 @@
 //! nothing to this log since, first asks the other replicas how their logs end.
 //!
 //! Of two logs, the one with the later last epoch has more records. If the last epochs are equal, the longer
-//! log has more. If the shorter log has every committed record, so has the longer one: every leader has them,
-//! and two logs with a record of the same epoch are equal up to that record (Raft, §5.4.1).
+//! log has more, and it has all records of the shorter one.
+//!
+//! A later epoch does not prove that, because a leader commits old records without writing one of its own. For
+//! example, A writes in epoch 5 and fails. B commits records of epoch 4 that A never got, and restarts. A has the
+//! later epoch, and lacks committed records (Raft, figure 8). So a later epoch counts only for a replica that has
+//! every committed record according to the metadata.
 //!
 //! A log that retention has emptied has no epoch left. Everything it held was committed, so only its end
 //! counts.
@@ -58,15 +62,16 @@ impl Leader {
     /// A follower's log ends with `tail`; `intact` says whether the follower can read all of it. Returns
     /// whether the leader has to hear from more replicas before it answers this one.
     pub(super) fn compare(&mut self, from: &BrokerId, tail: LogTail, intact: bool, effects: &mut Vec<Effect>) -> bool {
-        let (until, own) = (self.compared_by(), self.history.tail());
+        let (until, mut own) = (self.compared_by(), self.history.tail());
+        if self.history.start() < own.end {
+            // Damage may have taken the epochs of all records. The others would cut theirs, so any epoch is later.
+            own.epoch.get_or_insert_default();
+        }
         let has_all = self.replicas.assignment().has_all(from);
         let to = self.replicas.life_of(from);
         let enough = self.replicas.assignment().minimum_for_all().min(self.others_with_all() + 1);
         let Some(comparing) = &mut self.comparing else { return false };
-        // An emptied log held only committed records. A longer log may hold other records at the same offsets,
-        // unless its replica is known to have every committed record.
-        let is_trusted = has_all || own.epoch.is_some() || own.end == Offset::ZERO;
-        if has_more(tail, own) && is_trusted {
+        if has_more(tail, own) && (has_all || continues(tail, own)) {
             if intact {
                 comparing.until = until;
                 effects.push(Effect::GiveWay { to });
@@ -102,6 +107,12 @@ impl Leader {
         let assignment = self.replicas.assignment();
         self.replicas.followers().iter().filter(|follower| assignment.has_all(&follower.id)).count()
     }
+}
+
+/// Whether a log that has more than `shorter` certainly has no other records at its offsets. An emptied log held only
+/// committed records, but the longer log may differ from them.
+fn continues(longer: LogTail, shorter: LogTail) -> bool {
+    shorter.end == Offset::ZERO || shorter.epoch.is_some() && (longer.epoch.is_none() || longer.epoch == shorter.epoch)
 }
 
 /// Whether a log that ends with `one` has more records than a log that ends with `other`.

@@ -19,11 +19,12 @@ fn to(name: &str) -> Effect {
 }
 
 #[test]
-fn a_restarted_leader_gives_way_to_any_follower_that_has_more_and_truncates_none() {
-    for longer in [(5, 4), (6, 1)] {
+fn a_restarted_leader_gives_way_to_a_follower_that_has_more_and_truncates_none() {
+    // With a later epoch, `c` may lack records of epoch 5 that were committed after it had failed.
+    for (longer, for_c) in [((5, 4), vec![to("c")]), ((6, 1), vec![]), ((6, 9), vec![])] {
         let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
         assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
-        assert_eq!(fixture.position("c", 9, Some(longer.0), longer.1, longer.1), [to("c")], "whatever is agreed on");
+        assert_eq!(fixture.position("c", 9, Some(longer.0), longer.1, longer.1), for_c);
         assert_eq!(fixture.position("b", 9, Some(longer.0), longer.1, longer.1), [to("b")]);
         // The follower did not receive the message, so the leader sends it again.
         assert_eq!(fixture.tick(1), [send("b", Body::Begin), send("c", Body::Begin)]);
@@ -49,6 +50,11 @@ fn an_emptied_log_has_no_less_than_one_that_ends_before_it() {
     assert_eq!(fixture.position("c", 9, Some(3), 20, 20), [], "it is unknown what this one has there");
     assert_eq!(fixture.position("b", 9, Some(5), 19, 19), [to("b")]);
     assert_eq!(restarted(None, log(&[(5, 0)], 16, 16, 16)).position("b", 9, None, 18, 18), [to("b")]);
+}
+
+#[test]
+fn a_leader_whose_records_have_lost_their_epochs_to_damage_gives_way() {
+    assert_eq!(restarted(None, log(&[], 3, 3, 0)).position("b", 9, Some(5), 3, 3), [to("b")]);
 }
 
 #[test]

@@ -268,6 +268,11 @@ impl Leader {
         self.replicas.followers_mut().iter_mut().for_each(FollowerProgress::shrink);
     }
 
+    /// Whether another replica has reported a later leadership.
+    pub fn is_superseded(&self) -> bool {
+        self.superseded
+    }
+
     /// Whether the log of this leader has every committed record. Only then may the driver tell a publisher what the
     /// log has or lacks.
     pub fn may_judge(&self) -> bool {

@@ -87,12 +87,11 @@ impl Turn<'_> {
         self.enter_role();
     }
 
-    /// Shows that this broker leads, once it is certain that it should.
+    /// Shows that this broker leads for as long as it is certain that it should.
     pub(crate) fn show_certainty(&self, replica: &Replica) {
-        if !self.context.published_state.leads()
-            && let Some(from) = replica.leading_from(self.core.metadata.assignment.leader_epoch, self.core.found_end)
-        {
-            self.context.published_state.show_leading(Some(from));
+        if self.context.published_state.leads() != replica.leads_for_certain() {
+            let from = replica.leading_from(self.core.metadata.assignment.leader_epoch, self.core.found_end);
+            self.context.published_state.show_leading(from);
         }
     }
 

@@ -254,12 +254,15 @@ impl Replica {
         }
     }
 
-    /// Where this broker's leadership of `epoch` began. `None` if it does not lead, or still compares its log with
-    /// those of other replicas: it may then give way to a replica that has more. Readers would otherwise be told
-    /// that the records missing here are gone. `found_end` is where the log ended when this process first opened it.
+    /// Where this broker's leadership of `epoch` began. `None` if it does not lead, if it has heard of a later
+    /// leadership, or if it still compares its log with those of other replicas. Readers would otherwise be told that
+    /// the records missing here are gone. `found_end` is where the log ended when this process first opened it.
     pub(crate) fn leading_from(&self, epoch: LeaderEpoch, found_end: Option<Offset>) -> Option<Offset> {
-        let leads = matches!(&self.role, RoleHere::Leading(leader) if !leader.is_comparing());
-        leads.then(|| led_from(&self.open.log, epoch, found_end))
+        self.leads_for_certain().then(|| led_from(&self.open.log, epoch, found_end))
+    }
+
+    pub(crate) fn leads_for_certain(&self) -> bool {
+        matches!(&self.role, RoleHere::Leading(leader) if !leader.is_comparing() && !leader.is_superseded())
     }
 }
 

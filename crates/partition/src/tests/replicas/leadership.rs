@@ -34,6 +34,7 @@ async fn a_former_leader_is_fenced_by_the_replicas_that_know_the_new_one() {
     let refused = replicas.partition(0).publish_and_wait("b", AckPolicy::Leader).await;
     assert_eq!(refused.unwrap_err(), PublishError::NotLeader);
     assert_eq!((replicas.ends(1), replicas.ends(2)), ((0, 0), (0, 0)));
+    assert!(!replicas.partition(0).is_certain(), "it would tell a reader that nothing follows the end of its log");
 }
 
 #[tokio::test]

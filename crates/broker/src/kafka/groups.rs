@@ -39,7 +39,9 @@ impl KafkaCalls<'_> {
         let made = make_own_stream(self.node, definition_of(GROUPS_OF_KAFKA, self.now())).await;
         made.inspect_err(|error| tracing::debug!(%error, "`{KAFKA_GROUPS}` was not created"))
             .map_err(|_| KafkaGroupsError::NoCoordinator)?;
-        self.groups_stream().ok_or(KafkaGroupsError::Taken)
+        // Another server may have created it, and this one has not heard of that yet.
+        let is_taken = !self.broker.is_servers_stream(KAFKA_GROUPS);
+        self.groups_stream().ok_or(if is_taken { KafkaGroupsError::Taken } else { KafkaGroupsError::NoCoordinator })
     }
 
     /// The partitions of the stream that this server leads.

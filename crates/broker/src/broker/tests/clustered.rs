@@ -44,6 +44,8 @@ struct Network {
     unstuck: Condvar,
     /// Whether messages between partitions are lost.
     loses_partitions: AtomicBool,
+    /// The server that gets no messages of raft, so that its metadata stays behind.
+    behind: Mutex<Option<BrokerId>>,
 }
 
 impl Network {
@@ -134,7 +136,7 @@ impl Peers for Wire {
     }
 
     fn send_metadata(&self, to: &BrokerId, message: Bytes) {
-        if let Ok(inbox) = self.to(to) {
+        if let Some(inbox) = self.to(to).ok().filter(|_| self.network.behind.lock().as_ref() != Some(to)) {
             inbox.on_metadata_message(self.me.get().unwrap(), message);
         }
     }

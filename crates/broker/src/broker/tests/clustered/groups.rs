@@ -151,3 +151,14 @@ async fn a_position_beyond_the_end_is_found_wherever_it_is_kept() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_broker_that_has_not_heard_of_the_stream_for_kafkas_groups_lets_its_client_try_again() {
+    let cluster = Cluster::of(3).await;
+    *cluster.network.behind.lock() = Some(id(2));
+    cluster.brokers[0].kafka().make_groups_stream().await.unwrap();
+    let refused = cluster.brokers[2].kafka().make_groups_stream().await.map(drop);
+    assert_eq!(refused, Err(crate::KafkaGroupsError::NoCoordinator));
+    *cluster.network.behind.lock() = None;
+    cluster.stop().await;
+}

@@ -25,7 +25,7 @@ impl Client {
             // A sweep may have deleted the objects of a pointer that is replaced by now.
             let block = archives.block(&pointer, from, 0).await.ok().filter(|block| block.loss.is_none())?;
             let records = block.batches.iter().flat_map(Batch::records).map(|it| it.expect("a stored record is valid"));
-            let records = records.filter(|it| block.offsets.contains(&it.offset));
+            let records = records.filter(|it| (from..block.offsets.end).contains(&it.offset));
             let (records, end) = (records.map(|it| (it.offset, it.value.to_vec())).collect(), block.offsets.end);
             self.say(Said::Archived(Archived {
                 read: Read { way: ReadWay::Log, partition: key, from, records, end: Some(end) },

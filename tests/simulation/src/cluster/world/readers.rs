@@ -24,7 +24,7 @@ impl World {
         let Some((number, key)) = self.some_replica(is_wanted) else { return Ok(self.idle("no readable replica")) };
         let replica = self.replica(number, key).expect("it was chosen just now");
         let (target, start, end) = (replica.target(), replica.log_start.unwrap_or_default(), replica.high_watermark());
-        let start = if self.is_kept_in_archive(key) { Offset::ZERO } else { start };
+        let start = if self.is_kept_in_archive(key) { self.removed_to(key) } else { start };
         // Another server may have shown more. Readers near the end meet commits, new leaders and the cache.
         let newest = self.rules.watermarks.highest(key);
         let span = if self.dice.percent(50) { newest.since(start.min(newest)) } else { newest.get().min(3) };
@@ -108,7 +108,7 @@ impl World {
     /// The offset before which some server has removed the messages of a partition, or was asked to.
     pub(super) fn removed_to(&self, partition: PartitionKey) -> Offset {
         if self.is_kept_in_archive(partition) {
-            return Offset::ZERO;
+            return self.trimmed.get(&partition).copied().unwrap_or_default();
         }
         let starts = self.servers.keys().filter_map(|number| self.replica(*number, partition)?.log_start);
         let noted = [&self.log_starts, &self.trimmed].into_iter().filter_map(|it| it.get(&partition).copied());

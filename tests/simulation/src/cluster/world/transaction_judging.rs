@@ -29,7 +29,7 @@ impl World {
         is_output(self.stream_of(partition)) || [TRANSACTIONS, CURSORS].contains(&self.stream_of(partition))
     }
 
-    /// Whether its files leave the disks, and the archive keeps all its messages.
+    /// Whether its files leave the disks, and the archive keeps all messages that no operator removes.
     pub(super) fn is_kept_in_archive(&self, partition: PartitionKey) -> bool {
         self.bucket.is_some() && self.stream_of(partition) == OUTPUT
     }

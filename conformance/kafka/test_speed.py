@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 
-from brokers import ApacheKafka, tool_command
+from brokers import ApacheKafka, java, tool_command
 from clients import Admin, consumer, result
 from server import run, wait_until
 
@@ -21,6 +21,15 @@ RECORDS = 2_000_000
 BATCH_BYTES_DEFAULT = 16_384
 # Kafka syncs each batch with this config. Liftbridge always does.
 SYNC = {"flush.messages": "1"}
+# With it, a transaction takes little time besides its syncs.
+SLOW_SYNC_SECONDS = 0.1
+SLOW_DISK = f"""
+#include <sys/syscall.h>
+#include <unistd.h>
+static int slowly(long call, int file) {{ usleep({SLOW_SYNC_SECONDS} * 1e6); return syscall(call, file); }}
+int fsync(int file) {{ return slowly(SYS_fsync, file); }}
+int fdatasync(int file) {{ return slowly(SYS_fdatasync, file); }}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -49,18 +58,28 @@ def measure(name, broker, *arguments):
     return run(*tool_command(name, broker, *arguments, options=["-XX:+UseParallelGC"])).decode()
 
 
-def write(broker, topic, batch_bytes=BATCH_BYTES_DEFAULT):
+def write(broker, topic, batch_bytes=BATCH_BYTES_DEFAULT, transaction_ms=None):
     arguments = ["--topic", topic, "--num-records", RECORDS, "--record-size", 256, "--throughput", -1]
+    arguments += ["--transaction-duration-ms", transaction_ms] if transaction_ms else []
     arguments += ["--command-property", "acks=all", f"batch.size={batch_bytes}"]
     output = measure("ProducerPerformance", broker, *arguments)
     return round(float(re.search(rf"^{RECORDS} records sent, ([\d.]+) records/sec", output, re.MULTILINE)[1]))
 
 
-def consume(broker, topic):
-    names, figures = measure("ConsumerPerformance", broker, "--topic", topic, "--num-records", RECORDS).splitlines()
+def consume(broker, topic, records=RECORDS, isolation="read_uncommitted"):
+    arguments = ["--topic", topic, "--num-records", records, "--command-property", f"isolation.level={isolation}"]
+    names, figures = measure("ConsumerPerformance", broker, *arguments).splitlines()
     shown = dict(zip(names.split(", "), figures.split(", ")))
-    assert int(shown["data.consumed.in.nMsg"]) == RECORDS
+    assert int(shown["data.consumed.in.nMsg"]) == records
     return round(float(shown["fetch.nMsg.sec"]))
+
+
+def transact(broker, topic, count, records, aborted_of_ten=0):
+    """Transactions a second, of a producer that waits for each commit."""
+    run("sync")
+    program, arguments = Path(__file__).parent / "java/Transactions.java", [count, records, aborted_of_ten]
+    seconds = run(*java(program, broker.address, topic, *arguments, options=["-XX:+UseParallelGC"]))
+    return count / 2 / float(seconds)
 
 
 def latency(broker, topic):
@@ -108,6 +127,45 @@ def test_consumer(server, kafka, in_turns):
         write(server, here)
         write(kafka, there)
         ours, theirs = in_turns(liftbridge=lambda: consume(server, here), kafka=lambda: consume(kafka, there))
+    assert ours >= theirs
+
+
+def test_transactions_of_100_ms(server, kafka, in_turns):
+    ours, idempotent, with_sync = in_turns(
+        liftbridge=in_new_topic(write, server, transaction_ms=100),
+        liftbridge_idempotent=in_new_topic(write, server),
+        kafka_with_sync=in_new_topic(write, kafka, 1, SYNC, transaction_ms=100),
+    )
+    assert ours >= 1.3 * with_sync and ours >= 0.85 * idempotent
+
+
+def test_transactions_of_one_record_on_three_partitions(server, kafka, in_turns):
+    """Kafka syncs the records and the markers, but not its transaction log."""
+    ours, with_sync = in_turns(
+        liftbridge=in_new_topic(transact, server, 3, count=2000, records=3),
+        kafka_with_sync=in_new_topic(transact, kafka, 3, SYNC, count=2000, records=3),
+    )
+    assert ours >= with_sync
+
+
+def test_syncs_in_a_row_for_a_transaction(new_server, tmp_path, record_property):
+    library, server = tmp_path / "slow-disk.so", new_server()
+    run("cc", "-shared", "-fPIC", "-o", library, "-xc", "-", input=SLOW_DISK.encode())
+    server.environment |= {"LD_PRELOAD": str(library)}
+    server.start()
+    with new_topic(server, 3) as topic:
+        syncs = 1 / transact(server, topic, count=40, records=3) / SLOW_SYNC_SECONDS
+    record_property("the time of a transaction, in syncs", f"{syncs:.2f}")
+    assert round(syncs) <= 4
+
+
+def test_committed_reads_of_transactions_with_aborts(server, kafka, in_turns):
+    def filled(broker, topic):
+        transact(broker, topic, count=RECORDS // 1000, records=1000, aborted_of_ten=1)
+        return lambda: consume(broker, topic, RECORDS * 9 // 10, "read_committed")
+
+    with new_topic(server) as here, new_topic(kafka) as there:
+        ours, theirs = in_turns(liftbridge=filled(server, here), kafka=filled(kafka, there))
     assert ours >= theirs
 
 

@@ -66,8 +66,8 @@ impl DecidedEnds {
     }
 }
 
-/// The distance in an abort marker that reaches back to the producer's marker before it. The transaction is too long for
-/// the field, or damage may hide its start.
+/// The distance in an abort marker that reaches back to the producer's marker before it. The transaction is too long
+/// for the field, or damage may hide its start.
 const UNBOUNDED: u32 = u32::MAX;
 
 /// Offsets in which the batches of one producer have a certain outcome: the start, by the producer and the end.

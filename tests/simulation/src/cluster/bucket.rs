@@ -10,6 +10,7 @@ use bytes::Bytes;
 use liftbridge_dice::Dice;
 use liftbridge_tiered_storage::{Cause, Listed, Operation, Store, StoreError, StoreFuture, Stores};
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
 
 pub(super) const URL: &str = "s3://simulated";
 const DELAY_MAX_MS: u64 = 40;
@@ -43,10 +44,10 @@ impl Bucket {
         Box::pin(async move { answer.await.map_err(|cause| StoreError { url: URL.to_owned(), operation, cause }) })
     }
 
-    /// The way of a request or of its answer.
+    /// The way of a request or of its answer, in the virtual time of its server.
     async fn travel(&self) -> Result<(), Cause> {
-        let delay = Duration::from_millis(self.dice.lock().below(DELAY_MAX_MS));
-        tokio::time::sleep(delay).await;
+        let arrival = Instant::now() + Duration::from_millis(self.dice.lock().below(DELAY_MAX_MS));
+        sleep_until(arrival).await;
         let is_lost = self.dice.lock().percent(FAULT_PERCENT);
         if is_lost { Err(Cause::Unreachable("a packet is lost".to_owned())) } else { Ok(()) }
     }

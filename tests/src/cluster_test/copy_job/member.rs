@@ -82,7 +82,7 @@ impl Member {
         let outputs = self.fill(&mut transaction, source).await?;
         if !self.load.is_over() && dice.percent(DEATH_PERCENT) {
             self.note_abort(outputs);
-            // A drop would send an abort, which a killed process does not.
+            #[expect(clippy::mem_forget, reason = "a drop would send an abort, which a killed process does not")]
             std::mem::forget(transaction);
             return Err("it dies in a transaction".into());
         }

@@ -284,8 +284,10 @@ def test_liftbridge_admin_works_with_servers_of_the_other_release(new_cluster, o
 
     if admin == "new":
         for command in ("cluster upgrade status", "cluster maintenance on a", "config show a", "debug level debug"):
-            refused = a.try_admin(*command.split())
-            assert refused.returncode == 1 and "older" in refused.stderr, command
+            result = a.try_admin(*command.split())
+            # The release with level 9 is the first that has these calls.
+            expected = (1, True) if level(a) < 9 else (0, False)
+            assert (result.returncode, "older" in result.stderr) == expected, command
 
 
 def test_tiering_begins_after_a_rolling_restart_and_removes_nothing_before_its_upload(installation, new, folder):

@@ -57,13 +57,18 @@ pub(crate) fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
     if identity.presence == Presence::Nothing && !had_streams {
         identity.write_down(volume)?;
         identity.has_written = true;
+        // An earlier start may have failed before the ids that it wrote were durable.
+        volume.directory("").sync_directory().map_err(unusable)?;
     }
     Ok(identity)
 }
 
 impl Identity {
-    /// Stores the ids that the volume lacks.
+    /// Stores the ids that the volume lacks. It stores none twice: a failure could lose one that the cluster knows.
     pub(crate) fn write_down(&self, volume: &dyn Volume) -> Result<(), StartError> {
+        if self.has_written {
+            return Ok(());
+        }
         if self.lacks_server_id {
             server_id::create(volume, &self.id)?;
         }
@@ -128,7 +133,9 @@ pub(crate) fn check_identity(metadata: &Metadata, identity: &Identity, raft_id: 
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_commitlog::MemoryVolume;
+    use std::io::ErrorKind;
+
+    use liftbridge_commitlog::{FaultyVolume, MemoryVolume};
 
     use super::*;
 
@@ -139,6 +146,20 @@ mod tests {
         let config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
         identify(&config).unwrap().take_back(&volume);
         volume.directory("").list().unwrap().into_iter().map(|file| file.name).collect()
+    }
+
+    #[test]
+    fn ids_that_a_cluster_may_know_outlast_any_failure_of_a_first_start_and_a_power_cut() {
+        for operation in 0..40 {
+            let volume = FaultyVolume::new(operation);
+            let config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
+            volume.fail_operation(operation, ErrorKind::Other);
+            let identity = identify(&config).or_else(|_| identify(&config)).unwrap();
+            drop(identity.write_down(&volume));
+            volume.crash();
+            let after = identify(&config).or_else(|_| identify(&config)).unwrap();
+            assert_eq!(after.directory, identity.directory, "operation {operation}");
+        }
     }
 
     #[test]

@@ -41,11 +41,26 @@ pub(super) struct Record {
     pub(super) kafka_digest: u64,
 }
 
+/// The time of a message, and that of its batch, in nanoseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Times {
+    own: i64,
+    /// Kafka's consumers see this one. It can be in an earlier millisecond.
+    of_batch: i64,
+}
+
+impl Times {
+    /// Those of the next message. Within a batch, each message is a nanosecond later than the one before.
+    fn next(self, own: i64) -> Self {
+        Self { own, of_batch: if own == self.own + 1 { self.of_batch } else { own } }
+    }
+}
+
 impl Record {
     fn new<'a>(
         offset: u64,
         id: Option<MessageId>,
-        time: i64,
+        times: Times,
         key: &[u8],
         value: &[u8],
         headers: impl Iterator<Item = (&'a String, &'a Bytes)>,
@@ -55,8 +70,9 @@ impl Record {
         let producers_time = producers_time.and_then(|(_, text)| std::str::from_utf8(text).ok()?.parse().ok());
         let shared = headers.iter().filter(|(name, _)| !API_HEADERS.contains(&name.as_str()));
         let shared: BTreeMap<&[u8], &[u8]> = shared.map(|(name, value)| (name.as_bytes(), &value[..])).collect();
-        let kafka_digest = digest((offset, producers_time.unwrap_or(time / NANOS_PER_MILLI), key, value, shared));
-        Self { offset, id, digest: digest((offset, time, key, value, headers)), kafka_digest }
+        let kafka_digest =
+            digest((offset, producers_time.unwrap_or(times.of_batch / NANOS_PER_MILLI), key, value, shared));
+        Self { offset, id, digest: digest((offset, times.own, key, value, headers)), kafka_digest }
     }
 
     /// A record of a Kafka batch that begins at `base_offset`.
@@ -79,19 +95,19 @@ fn digest(parts: impl Hash) -> u64 {
 impl From<&ReceivedMessage> for Record {
     fn from(message: &ReceivedMessage) -> Self {
         let key = message.key.as_deref().unwrap_or_default();
-        let time = message.time.as_nanos();
+        let times = Times::default().next(message.time.as_nanos());
         let id = MessageId::of(key, &message.value);
-        Self::new(message.offset.get(), id, time, key, &message.value, message.headers.iter())
+        Self::new(message.offset.get(), id, times, key, &message.value, message.headers.iter())
     }
 }
 
 impl Record {
     /// A message of the API. `id` is the id that was found for it.
-    fn of_wire(message: &wire::Message, id: Option<MessageId>) -> Self {
+    fn of_wire(message: &wire::Message, id: Option<MessageId>, times: Times) -> Self {
         // A negative offset is an error of the server. The checker finds it, because no message was acknowledged at
         // this offset.
         let offset = u64::try_from(message.offset).unwrap_or(u64::MAX);
-        Self::new(offset, id, message.timestamp, &message.key, &message.value, message.headers.iter())
+        Self::new(offset, id, times, &message.key, &message.value, message.headers.iter())
     }
 }
 
@@ -124,12 +140,15 @@ async fn read(
     let answer = tokio::time::timeout(MESSAGE_MAX, client.subscribe(request)).await.map_err(|_| in_time())?;
     let mut messages = answer?.into_inner();
     let mut records = Vec::new();
-    let mut is_first = true;
+    let (mut is_first, mut times) = (true, Times::default());
     loop {
         match tokio::time::timeout(MESSAGE_MAX, messages.message()).await.map_err(|_| in_time())? {
             // The first message is empty. It says that the subscription has begun.
             Ok(Some(_)) if is_first => is_first = false,
-            Ok(Some(message)) => records.push(Record::of_wire(&message, identify(&message))),
+            Ok(Some(message)) => {
+                times = times.next(message.timestamp);
+                records.push(Record::of_wire(&message, identify(&message), times));
+            }
             Ok(None) => return Ok(records),
             Err(end) if end.code() == Code::ResourceExhausted && end.message() == REACHED => return Ok(records),
             Err(end) => return Err(end),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
@@ -11,6 +12,7 @@ use liftbridge_types::{LeaderEpoch, Offset, PartitionId, ProducerId, StreamId};
 use tokio::sync::futures::Notified;
 
 use crate::broker::{Broker, ReadCalls};
+use crate::peers::calls::AskCommitted;
 use crate::streams::{Purpose, Target};
 
 /// Why this server cannot answer for a partition.
@@ -108,13 +110,24 @@ impl LedPartition {
     /// # Errors
     /// When the log does not have that offset. A client resets its position then, so only a leader that is certain of
     /// its log says so.
-    pub fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
+    pub async fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
         let status = self.status();
-        if !self.is_still_led() {
+        if start > status.log_end && Box::pin(self.may_be_led_elsewhere()).await || !self.is_still_led() {
             return Err(SubscribeError::NotLeader.into());
         }
         let is_in_log = (status.log_start..=status.log_end).contains(&start);
         is_in_log.then(|| start < self.readable_end()).ok_or(ReadFailure::OutOfRange)
+    }
+
+    /// Asks the other replicas. A leadership can move while the lease lasts, and the metadata here may lag.
+    async fn may_be_led_elsewhere(&self) -> bool {
+        let (member, stream) = (&self.broker.node.member, self.broker.agreed(self.target.stream.name.as_str()));
+        let Some(agreed) = stream.as_ref().and_then(|stream| stream.partition(self.target.id)) else { return true };
+        let answers = agreed.replicas.iter().filter(|id| **id != member.id).map(|id| async move {
+            let led = member.ask(id, AskCommitted(vec![self.id()])).await;
+            led.map_or(agreed.isr.contains(id), |led| !led.is_empty())
+        });
+        join_all(answers).await.contains(&true)
     }
 
     /// See [`Partition::read_batches`].

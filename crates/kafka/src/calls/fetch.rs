@@ -249,7 +249,7 @@ impl Reading {
 
     async fn read(&mut self, led: &LedPartition, connection: u64, gathered: &mut Gathered) -> Result<(), ErrorCode> {
         self.waits_for_archive = false;
-        if !led.has_more(self.next).map_err(Failure::from)? || self.room == 0 || gathered.room == 0 {
+        if !led.has_more(self.next).await.map_err(Failure::from)? || self.room == 0 || gathered.room == 0 {
             return Ok(());
         }
         let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), connection).await {

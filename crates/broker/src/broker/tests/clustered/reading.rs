@@ -66,3 +66,19 @@ async fn a_subscriber_that_has_read_further_than_a_replica_is_not_shown_its_last
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_leader_calls_an_offset_out_of_range_only_if_its_in_sync_replicas_deny_that_they_lead() {
+    let cluster = Cluster::of(3).await;
+    cluster.create_on_all("orders").await;
+    let leader = cluster.leader(&cluster.brokers[0], "orders").unwrap();
+    let (here, others): (Vec<_>, Vec<_>) = cluster.brokers.iter().partition(|broker| *broker.id() == leader);
+    assert_eq!(publish_ok(here[0], "orders", 0, "only").await, 0);
+    let led = here[0].reading().led(&Authorized::internal(()), "orders", 0).unwrap();
+    let beyond = liftbridge_types::Offset::new(5);
+    assert_eq!(led.has_more(beyond).await, Err(crate::ReadFailure::OutOfRange));
+    cluster.network.cut_off(others[0].id());
+    assert_eq!(led.has_more(beyond).await, Err(crate::SubscribeError::NotLeader.into()));
+    cluster.network.let_back(others[0].id());
+    cluster.stop().await;
+}

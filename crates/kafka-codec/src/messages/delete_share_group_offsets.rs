@@ -1,0 +1,28 @@
+//! `DeleteShareGroupOffsets`: takes topics out of a share group without members.
+
+use crate::{ErrorCode, Uuid, messages};
+
+messages! {
+    pub struct Request {
+        group_id: String,
+        topics: Vec<RequestTopic>,
+    }
+
+    pub struct RequestTopic {
+        topic_name: String,
+    }
+
+    pub struct Response {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        responses: Vec<ResponseTopic>,
+    }
+
+    pub struct ResponseTopic {
+        topic_name: String,
+        topic_id: Uuid,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+    }
+}

@@ -127,6 +127,11 @@ service! {
     change_name(ChangeNameRequest) -> ChangeNameAnswer;
     prepare(PrepareRequest) -> PrepareAnswer;
     write_markers(WriteMarkersRequest) -> WriteMarkersAnswer;
+    ask_queue_store(QueueStoreRequest) -> QueueAnswer;
+    take_from_queue(QueueTakeRequest) -> QueueAnswer;
+    settle_in_queue(QueueSettleRequest) -> QueueAnswer;
+    fetch_queue_progress(QueueProgressRequest) -> QueueAnswer;
+    change_queue_partition(QueueChangeRequest) -> QueueAnswer;
 }
 
 fn not_served<T>() -> Result<Response<T>, Status> {

@@ -166,8 +166,20 @@ const LAYERS: &[Layer] = &[
         never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-queues",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-partition",
+            "liftbridge-keeper",
+        ]),
+        never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-keeper",
             "liftbridge-groups",
@@ -184,6 +196,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-gate",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-pool",
             "liftbridge-types",
@@ -210,6 +223,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-groups",
             "liftbridge-pool",
@@ -253,6 +267,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-peer",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-auth",
             "liftbridge-broker",
@@ -267,6 +282,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-http",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-auth",
             "liftbridge-broker",
@@ -283,6 +299,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-access-wire",
             "liftbridge-auth",

@@ -21,6 +21,7 @@ mod login;
 mod partitions;
 mod producers;
 mod publish;
+mod queues;
 mod quotas;
 mod replica_moves;
 mod restore;
@@ -70,6 +71,9 @@ pub(crate) enum Command {
     /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
+    /// Give each message to one worker, with retries and dead letters.
+    #[command(subcommand)]
+    Queues(queues::QueuesCommand),
     /// Show, set and delete positions that the cluster remembers.
     #[command(subcommand)]
     Cursors(cursors::CursorsCommand),
@@ -138,6 +142,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,
         Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Queues(command) => queues::run(command, &connection.connect().await?, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,
         Command::Archive(command) => archive::run(&command, &connection.connect().await?, &mut output).await,

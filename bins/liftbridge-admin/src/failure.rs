@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use liftbridge_client::{
     CallError, ChangeStreamError, Code, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
-    MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, Reason,
+    MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, QueueError, Reason,
     RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
 };
 use liftbridge_log_tools::ToolError;
@@ -120,6 +120,10 @@ pub(crate) enum Failure {
     NotConfirmed,
     #[error(transparent)]
     Call(#[from] CallError),
+    #[error(transparent)]
+    Queue(QueueError),
+    #[error("the command cannot be run, so no further message is taken: {reason}")]
+    NotRun { reason: String },
     #[error("there is no stream `{name}`")]
     NoSuchStream { name: String },
     #[error("{failed} of {attempted} messages were not acknowledged{}, the first because: {first}", unsent_text(*.rest_unsent))]
@@ -172,6 +176,12 @@ pub(crate) enum Failure {
     Output(#[from] io::Error),
     #[error("cannot start: {0}")]
     Runtime(io::Error),
+}
+
+impl From<QueueError> for Failure {
+    fn from(error: QueueError) -> Self {
+        if let QueueError::Call(call) = error { Self::Call(call) } else { Self::Queue(error) }
+    }
 }
 
 impl Failure {

@@ -14,6 +14,7 @@ mod operations;
 mod partition_trouble;
 mod prefer_leader;
 mod producer_names;
+mod queue_metrics;
 mod report;
 mod storage_troubles;
 mod transactions;

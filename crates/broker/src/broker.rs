@@ -58,6 +58,8 @@ rooms! {
     groups: GroupCalls;
     /// Opens transactional names, and ends transactions.
     transactions: TransactionCalls;
+    /// What members and operators of queues ask of a broker.
+    queues: QueueCalls;
     /// What only the Kafka listener asks of a broker.
     kafka: KafkaCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.

@@ -86,6 +86,8 @@ pub struct BrokerConfig {
     pub cursors: CursorsConfig,
     /// The limits and times of Kafka's groups.
     pub kafka_groups: liftbridge_groups::kafka::GroupRules,
+    /// The memory for all states of queues.
+    pub queues_bytes_max: u64,
     /// The limits of transactions.
     pub transactions: liftbridge_transactions::Rules,
     /// How cluster events are published as activity; `None` = they are not.
@@ -130,6 +132,7 @@ impl BrokerConfig {
             producers: ProducerLimits::default(),
             cursors: CursorsConfig::default(),
             kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
+            queues_bytes_max: 64 * 1024 * 1024,
             transactions: liftbridge_transactions::Rules::default(),
             activity: None,
             stream_metrics: StreamMetrics::default(),

@@ -114,6 +114,13 @@ impl PeerInbox for Inbox {
                 Call::ChangeName(it) => Answer::ChangeName(transactions.change_here(it).await),
                 Call::Prepare(it) => Answer::Prepare(transactions.prepare_here(it).await),
                 Call::WriteMarkers(it) => Answer::WriteMarkers(transactions.write_markers_here(it).await),
+                Call::QueueStore(it) => Answer::QueueStore(broker.queues().store_here(it).await),
+                Call::Take(it) => Answer::Take(broker.queues().take_here(it).await),
+                Call::Settle(it) => Answer::Settle(broker.queues().settle_here(it).await),
+                Call::QueueProgress(it) => Answer::QueueProgress(broker.queues().progress_here(it)),
+                Call::ChangeQueuePartition(it) => {
+                    Answer::ChangeQueuePartition(broker.queues().change_partition_here(it).await)
+                }
             })
         })
     }

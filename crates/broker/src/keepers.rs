@@ -1,12 +1,13 @@
 //! The state that this server keeps on internal streams. A new kind is a [`Machine`](liftbridge_keeper::Machine), a
 //! row in [`liftbridge_types::internal_streams`] and a field here. Its first use creates the stream with
-//! `make_own_stream`, and `archive/restore/positions` restores it.
+//! `make_table`, and `archive/restore/positions` restores it.
 
 use std::sync::Arc;
 
 use liftbridge_groups::cursors::Cursors;
 use liftbridge_groups::kafka::{GroupRules, Groups};
 use liftbridge_keeper::{Keeper, SharedTables};
+use liftbridge_queues::Store;
 use liftbridge_transactions::Coordinator;
 
 use crate::config::BrokerConfig;
@@ -16,13 +17,16 @@ pub(crate) struct Keepers {
     pub(crate) cursors: Keeper<Cursors>,
     pub(crate) kafka_groups: Keeper<Groups>,
     pub(crate) transactions: Keeper<Coordinator>,
+    pub(crate) queues: Keeper<Store>,
 }
 
 impl Keepers {
     pub(crate) fn new(config: &BrokerConfig, tables: &Arc<SharedTables>) -> Self {
         let rules = GroupRules { record_bytes_max: config.message_bytes_max, ..config.kafka_groups.clone() };
         let limits = config.transactions.for_records_of(config.message_bytes_max);
+        let queues_bytes_max = config.queues_bytes_max;
         Self {
+            queues: Keeper::new(tables, move |_, _| Store::new(queues_bytes_max)),
             cursors: Keeper::new(tables, |partition, _| Cursors::new(partition)),
             kafka_groups: Keeper::new(tables, move |_, now| Groups::new(rules.clone(), now)),
             transactions: Keeper::new(tables, move |_, now| Coordinator::new(limits, now)),

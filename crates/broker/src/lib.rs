@@ -11,13 +11,14 @@
 //! | `peers`, `audience` | the ports to the other servers, and to subscribers that are not streams |
 //! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
-//! | `keepers`, `group_state` | the machines of the internal streams; the members of groups |
+//! | `keepers`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `publish` | from a publish request to the partitions that store it |
 //! | `own_streams` | what the servers write to their own streams |
 //! | `transactions` | the way to their coordinators, votes, markers, and the repair of those that hang |
 //! | `read` | subscriptions, single reads, consumer groups, cursors |
+//! | `queues` | gives the messages of queues, stores their states, copies and replays dead letters |
 //! | `kafka` | what only the Kafka listener asks for: addresses, and the way to its groups |
 //! | `follow` | carries out what was committed to the metadata log, and keeps the session with the controller |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
@@ -50,6 +51,8 @@ mod node;
 mod own_streams;
 mod peers;
 mod publish;
+mod queue_state;
+mod queues;
 mod read;
 mod reports;
 mod requests;
@@ -78,7 +81,7 @@ pub use archive_access::ArchiveConfig;
 pub use audience::{AckInbox, Announced, Audience, InboxAcks};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, OwnStreamCalls,
-    PublishCalls, ReadCalls, StreamCalls, TransactionCalls,
+    PublishCalls, QueueCalls, ReadCalls, StreamCalls, TransactionCalls,
 };
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
@@ -119,6 +122,11 @@ pub use publish::{
     BatchPublisher, DescribedProducers, Listener, ListenerPublisher, Listeners, PublishedBatch, Publisher,
     SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
+pub use queues::{
+    DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, PutQueue, QueueMember, QueuePartition,
+    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult,
+    StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, Writes, named_streams,
+};
 pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
 pub use reports::{
     CommittedRanges, GroupLag, GroupStream, KafkaGroupSize, RATE_INTERVAL, RELEASE, ServerReport, StreamUse,
@@ -133,14 +141,14 @@ pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
-pub use liftbridge_commitlog::{EncodedBatch, EncodedBatchError, Record};
+pub use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, Record};
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
     BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex,
-    PARTITIONS_PER_STREAM_MAX, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX, TRANSACTIONS_LEVEL,
+    PARTITIONS_PER_STREAM_MAX, QUEUES_LEVEL, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX, TRANSACTIONS_LEVEL,
 };
 // Streams as the cluster has agreed on them.
-pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream as AgreedStream};
+pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Queue, Stream as AgreedStream};
 // The cluster's activity events, for crates that translate them for clients.
 pub use liftbridge_metadata_raft::NamedProducer;
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};

@@ -1,10 +1,12 @@
 //! The parts of one running broker. Code that needs only the cluster takes the [`ClusterMember`]. Code that also needs
 //! partitions takes the [`LocalReplicas`]. Only code that serves clients or starts the broker takes the whole node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use liftbridge_groups::cursors::PartitionExtent;
 use liftbridge_groups::members::{MEMBERS, Memberships};
@@ -22,6 +24,8 @@ use crate::config::{GroupTimeouts, KeySource};
 use crate::group_state::{Coordinator, GroupReaders};
 use crate::histories::Histories;
 use crate::keepers::Keepers;
+use crate::peers::calls::AskCommitted;
+use crate::queue_state::LedQueues;
 use crate::reports::CommittedRanges;
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
@@ -31,6 +35,9 @@ const LAG_LOOK_PATIENCE: Duration = Duration::from_millis(300);
 const LAG_LOOKS_MAX: usize = 8;
 /// The same for a question about one partition.
 const LOOK_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long the leaders may take to name the ends of their partitions.
+const LEADERS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The state of one running broker, shared by every handle on it.
 pub(crate) struct Node {
@@ -52,6 +59,7 @@ pub(crate) struct Node {
     pub(crate) memberships: Mutex<Memberships>,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
+    pub(crate) queues: LedQueues,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
@@ -92,6 +100,22 @@ impl Node {
         if let Some(replica) = stream.and_then(|stream| stream.partition(partition)?.leading_replica().cloned()) {
             let _ = timeout(LOOK_PATIENCE, replica.pass_empty_end()).await;
         }
+    }
+
+    /// The committed messages of these partitions. Asks each leader once, and leaves out one that does not answer.
+    pub(crate) async fn ask_committed(&self, partitions: BTreeSet<(StreamId, PartitionId)>) -> CommittedRanges {
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        for key @ (stream, partition) in partitions {
+            if let Some(leader) =
+                self.replicas.streams.get_by_id(stream).and_then(|it| it.partition(partition)?.leader())
+            {
+                by_leader.entry(leader).or_default().push(key);
+            }
+        }
+        let ask = |(leader, own)| async move {
+            timeout(LEADERS_PATIENCE, self.member.ask(&leader, AskCommitted(own))).await.ok()?.ok()
+        };
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
     /// The committed messages of those partitions that are led here, open or paused.

@@ -7,5 +7,5 @@ mod own_log;
 
 pub(crate) use activity::publish_activity;
 pub use audit::AuditStreamError;
-pub(crate) use making::{make_own_stream, own_subject, wait_for_own_stream};
+pub(crate) use making::{NoTable, make_own_stream, own_subject, wait_for_own_stream};
 pub(crate) use own_log::read_ahead;

@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
+use liftbridge_queues::Totals;
+use liftbridge_types::{BrokerIncarnation, GroupId, Offset, PartitionId, StreamId, StreamName};
 
 /// The release of this software.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -111,5 +112,32 @@ impl GroupLag {
     /// `kafka` or `liftbridge`.
     pub fn protocol(&self) -> &'static str {
         if self.is_kafka { "kafka" } else { "liftbridge" }
+    }
+}
+
+/// A queue in one stream, as the server that keeps its states has measured it.
+#[derive(Clone, Debug)]
+pub(crate) struct QueueLoad {
+    pub(crate) queue: GroupId,
+    pub(crate) stream: StreamName,
+    /// `None` if a leader has not answered.
+    pub(crate) backlog: Option<u64>,
+    pub(crate) open: u64,
+    pub(crate) leaving: u64,
+    pub(crate) open_for: Duration,
+    pub(crate) totals: Totals,
+}
+
+impl QueueLoad {
+    pub(crate) fn new(queue: GroupId, stream: StreamName) -> Self {
+        Self {
+            queue,
+            stream,
+            backlog: Some(0),
+            open: 0,
+            leaving: 0,
+            open_for: Duration::ZERO,
+            totals: Totals::default(),
+        }
     }
 }

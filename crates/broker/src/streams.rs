@@ -18,7 +18,7 @@ pub(crate) use in_sync_minimum::{in_sync_limit, in_sync_minimum};
 pub(crate) use inflow::{Inflow, is_half_restored};
 pub(crate) use internal::definition_of;
 pub(crate) use liftbridge_types::internal_streams::{
-    ACTIVITY, AUDIT, CURSORS, GROUPS_OF_KAFKA, InternalStream, TRANSACTIONS, is_reserved, was_free,
+    ACTIVITY, AUDIT, CURSORS, GROUPS_OF_KAFKA, InternalStream, QUEUES, TRANSACTIONS, is_reserved, was_free,
 };
 pub(crate) use listener_news::ListenerNews;
 pub(crate) use local_replicas::{LocalReplicas, replica_assignment};

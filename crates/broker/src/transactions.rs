@@ -18,7 +18,7 @@ use liftbridge_transactions::{
 use liftbridge_types::{PartitionId, SyncPolicy};
 
 use crate::broker::TransactionCalls;
-use crate::own_streams::make_own_stream;
+use crate::own_streams::NoTable;
 use crate::streams::{TRANSACTIONS, definition_of};
 
 pub(crate) use watch::watch_transactions;
@@ -41,9 +41,10 @@ impl TransactionCalls<'_> {
         let mut definition = definition_of(TRANSACTIONS, self.node.replicas.clock.now());
         // A decision that a power cut takes back would tear its transaction.
         definition.overrides.sync = Some(SyncPolicy::Commit);
-        make_own_stream(self.node, definition).await.map_err(|_| TransactionError::Unavailable)?;
-        let is_taken = !self.broker.is_servers_stream(TRANSACTIONS.name);
-        self.stream().ok_or(if is_taken { TransactionError::StreamTaken } else { TransactionError::Unavailable })
+        self.broker.own_streams().make_table(definition).await.map_err(|error| match error {
+            NoTable::Taken => TransactionError::StreamTaken,
+            NoTable::NotYet => TransactionError::Unavailable,
+        })
     }
 
     /// The partitions of that stream that this server leads.

@@ -19,7 +19,8 @@
 //!
 //! Without a choice of partition, a message goes to partition 0, even if it has a key. [`Outgoing::by_key`]
 //! distributes messages by their keys. To share streams with other programs, and to continue where the last one
-//! stopped, see [`Consumer`]. To write to several partitions at once, see [`TransactionalProducer`].
+//! stopped, see [`Consumer`]. To write to several partitions at once, see [`TransactionalProducer`]. To
+//! share single messages, with retries and dead letters, see [`Client::queue`].
 //!
 //! # What the client does for you
 //! * **Routing.** Subscriptions, metadata requests about a partition and publishes go to the partition's leader.
@@ -60,6 +61,7 @@ mod master_keys;
 mod operations;
 mod produce;
 mod publish;
+mod queues;
 mod replicas;
 mod retry;
 mod spans;
@@ -89,7 +91,7 @@ pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
     AbortCause, CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError,
     ElectLeaderError, ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError,
-    PublishError, Reason, RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
+    PublishError, QueueError, Reason, RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
 pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
@@ -101,8 +103,8 @@ pub use liftbridge_auth::{
 };
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
-    AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence,
-    SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
+    AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, ProducerEpoch, ProducerId, QueueSettings,
+    QueueStart, Sequence, SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
@@ -111,6 +113,10 @@ pub use operations::{
 };
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
+pub use queues::{
+    DeadLetter, DeadLetterFilter, DeadLetters, Job, Queue, QueueBuilder, QueueChanges, QueueDefinition, QueueInfo,
+    QueuePartitionInfo, QueueSeek, Replayed, Settled,
+};
 pub use replicas::{ReplicaChange, ReplicaMove};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
 pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};

@@ -18,6 +18,7 @@ pub use batch_reader::BatchReader;
 pub use received_message::ReceivedMessage;
 pub use request::{Start, Stop, Subscribe};
 pub use subscription::Subscription;
+pub(crate) use unpacking::Envelope;
 
 use crate::client::Client;
 use crate::error::SubscribeError;

@@ -39,7 +39,7 @@ impl Inspector {
     /// The metrics page. `None` if rendering has failed.
     pub async fn metrics(self: &Arc<Self>, broker: Option<Broker>) -> Option<String> {
         if let Some(broker) = &broker {
-            broker.admin().measure_group_lags().await;
+            tokio::join!(broker.admin().measure_group_lags(), broker.queues().measure());
         }
         self.in_turn(&self.rendering, move |inspector| {
             let mut page = inspector.page.render_with(|| {

@@ -37,12 +37,12 @@ impl Caller {
     ) -> Result<Result<R, E>, Refusal> {
         let need = request.need();
         self.admit_change(&request)?;
-        if need.resource.kind == Kind::Stream
+        if matches!(need.resource.kind, Kind::Stream | Kind::Group)
             && !self.wait_for_turn(Limit::Changes, 1, Some(DELAY_MAX)).await?.is_zero()
         {
             self.confirm(&request)?;
         }
-        let mut record = self.begin_record(need.action.name(), need.resource);
+        let mut record = self.begin_record(request.call(), need.resource);
         (record.before, record.after) = (self.settings_before(need), request.details());
         let warning = request.attaches().and_then(|new| self.gate().sharing_warning(&new));
         let outcome = carry_out(Authorized::by_gate(request, self.owner())).await;

@@ -18,7 +18,7 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{browsers, login, publish, read};
+use super::{browsers, login, publish, queues, read};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -37,6 +37,8 @@ enum Handler {
     /// `None` = the media type decides.
     Publish(Option<Format>),
     Read,
+    Take,
+    Settle,
     InfluxWrite(Version),
     InfluxPing,
     InfluxQuery,
@@ -60,6 +62,8 @@ const ROUTES: &[Route] = &[
     ("/v1/streams/{stream}/publish/json", Handler::Publish(Some(Format::Json)), &[PUBLISH, KEY, JSON]),
     ("/v1/streams/{stream}/publish/raw", Handler::Publish(Some(Format::Raw)), &[PUBLISH, RAW]),
     ("/v1/streams/{stream}/messages", Handler::Read, &[READ]),
+    ("/v1/queues/{queue}/take", Handler::Take, &[&["limit", "wait", "values"]]),
+    ("/v1/queues/{queue}/settle", Handler::Settle, &[]),
     ("/write", Handler::InfluxWrite(Version::One), &[&["db", "rp", "precision", "consistency"]]),
     ("/api/v2/write", Handler::InfluxWrite(Version::Two), &[&["bucket", "org", "precision"]]),
     ("/api/v3/write_lp", Handler::InfluxWrite(Version::Three), &[&["db", "precision", "no_sync", "accept_partial"]]),
@@ -75,7 +79,7 @@ impl Handler {
             // Vector checks its address with `HEAD`.
             Self::Publish(_) => &["POST", "HEAD"],
             Self::Read | Self::Description => &["GET"],
-            Self::InfluxWrite(_) | Self::Token => &["POST"],
+            Self::InfluxWrite(_) | Self::Token | Self::Take | Self::Settle => &["POST"],
             Self::InfluxPing => &["GET", "HEAD"],
             Self::InfluxQuery => &["GET", "POST"],
         }
@@ -125,6 +129,8 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
             to_its_end(&tasks, turns, async move { influx::write(&api, version, known, &head, body).await }).await
         }
         Handler::Read => Box::pin(read::read(api, known, head)).await,
+        Handler::Take => Box::pin(queues::take(&api, known, &head)).await.into_response(),
+        Handler::Settle => Box::pin(queues::settle(&api, known, &head, body)).await.into_response(),
         Handler::InfluxPing => influx::ping(),
         Handler::InfluxQuery => Box::pin(influx::query(&api, known, &head, body)).await,
         Handler::Token => Box::pin(login::token(&api, &head)).await.into_response(),

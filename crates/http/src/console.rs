@@ -11,6 +11,7 @@ mod cookies;
 mod foreign_pages;
 mod groups;
 mod messages;
+mod queues;
 mod session;
 mod streams;
 mod transactions;
@@ -52,6 +53,7 @@ const FILES: &[(&str, &str)] = files![
     "messages.js",
     "message.js",
     "groups.js",
+    "queues.js",
     "cluster.js",
     "transactions.js",
     "access.js",
@@ -136,6 +138,9 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "value" => return messages::download(&call).await,
                 "groups" => groups::list(&call).await?,
                 "group" => groups::describe(&call).await?,
+                "queues" => queues::list(&call).await?,
+                "queue" => queues::describe(&call).await?,
+                "dead" => queues::dead_letters(&call).await?,
                 "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,
                 "decision" => access::decision(&call)?,

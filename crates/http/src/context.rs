@@ -120,7 +120,7 @@ impl Caller {
     }
 }
 
-/// The name in a path that begins with `/v1/streams/{stream}`.
-pub(super) fn stream_of(request: &Parts) -> String {
+/// The name in a path that begins with `/v1/streams/{stream}` or `/v1/queues/{queue}`.
+pub(super) fn name_in(request: &Parts) -> String {
     percent_decode_str(request.uri.path().split('/').nth(3).unwrap_or_default()).decode_utf8_lossy().into_owned()
 }

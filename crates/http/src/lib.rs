@@ -14,6 +14,7 @@ mod metric_names;
 mod metrics;
 mod parameters;
 mod publish;
+mod queues;
 mod read;
 mod refusal;
 mod serve;

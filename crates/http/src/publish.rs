@@ -27,7 +27,7 @@ use liftbridge_types::AckPolicy;
 use metrics::counter;
 use tokio::task::coop::consume_budget;
 
-use super::context::{Api, Caller, stream_of};
+use super::context::{Api, Caller, name_in};
 use super::login::Asker;
 use super::parameters::{Known, header_text};
 use super::refusal::{Code, Refusal, json_line};
@@ -50,7 +50,7 @@ const PAUSE_TIME: Duration = Duration::from_millis(20);
 
 /// Answers `HEAD`: whether the stream is there.
 pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
-    api.caller(&Asker::of(head)).await?.outline(Action::Publish, &stream_of(head)).await.map(drop)
+    api.caller(&Asker::of(head)).await?.outline(Action::Publish, &name_in(head)).await.map(drop)
 }
 
 /// Answers `POST`. `format` is that of the path.
@@ -58,7 +58,7 @@ pub(super) async fn publish(api: &Api, format: Option<Format>, known: Known, hea
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
     let outcome = async {
         let plan = Plan::of_request(api, format, known, head)?;
-        let report = ingest(api, head, &stream_of(head), &plan, &mut body).await?;
+        let report = ingest(api, head, &name_in(head), &plan, &mut body).await?;
         match report.refused.first.first().filter(|_| report.published == 0) {
             Some(first) => Err(first.clone()),
             None => Ok((plan.ack_policy, report)),

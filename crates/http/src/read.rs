@@ -9,6 +9,8 @@ mod request;
 mod socket;
 mod source;
 
+pub(crate) use item::write_message;
+
 use std::sync::Arc;
 
 use axum::http::request::Parts;

@@ -17,6 +17,9 @@ mod produce_effort;
 mod produce_targets;
 mod replicas;
 mod sequences;
+mod share_admin;
+mod share_fetch;
+mod share_members;
 mod topic_admin;
 mod transaction_admin;
 mod transactions;
@@ -70,6 +73,9 @@ const SASL_AUTHENTICATE: i16 = m::sasl_authenticate::Request::API.key;
 const END_TXN: i16 = m::end_txn::Request::API.key;
 const JOIN_GROUP: i16 = m::join_group::Request::API.key;
 const CONSUMER_HEARTBEAT: i16 = m::consumer_group_heartbeat::Request::API.key;
+const SHARE_HEARTBEAT: i16 = m::share_group_heartbeat::Request::API.key;
+const SHARE_FETCH: i16 = m::share_fetch::Request::API.key;
+const SHARE_ACKNOWLEDGE: i16 = m::share_acknowledge::Request::API.key;
 const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
 
 pub(crate) fn is_produce(frame: &[u8]) -> bool {
@@ -85,7 +91,9 @@ pub(crate) fn room_to_decode(frame: &[u8]) -> usize {
 
 /// Whether the request in this frame may wait for other clients. Its client may leave meanwhile.
 pub(crate) fn may_wait_long(frame: &[u8]) -> bool {
-    frame.first_chunk().is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | JOIN_GROUP | SYNC_GROUP))
+    frame
+        .first_chunk()
+        .is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | SHARE_FETCH | JOIN_GROUP | SYNC_GROUP))
 }
 
 /// A request that waits for other clients ends with its login. Kafka has no code for that, so the connection is closed.
@@ -159,8 +167,17 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
             };
             header.response::<m::join_group::Request>(&response).into()
         }
-        // Readers wait for the end of a transaction, so it does not count for the quota.
-        END_TXN => answer_plain(session.client().await?, &header, reader).await?.into(),
+        // Readers wait for the end of a transaction, and locks end without an ack. So these do not count for the quota.
+        END_TXN | SHARE_ACKNOWLEDGE => answer_plain(session.client().await?, &header, reader).await?.into(),
+        SHARE_FETCH => {
+            let response = Box::pin(share_fetch::fetch(session.client().await?, body(&header, reader)?)).await;
+            header.response::<m::share_fetch::Request>(&response).into()
+        }
+        SHARE_HEARTBEAT => {
+            let (named, client) = (client_id_and_host(session), counted(session).await?);
+            let response = Box::pin(share_members::heartbeat(client, body(&header, reader)?, named)).await;
+            header.response::<m::share_group_heartbeat::Request>(&response).into()
+        }
         CONSUMER_HEARTBEAT => {
             let (named, client) = (client_id_and_host(session), counted(session).await?);
             let response = Box::pin(consumer_groups::heartbeat(client, body(&header, reader)?, version, named)).await;
@@ -215,6 +232,11 @@ async fn answer_plain(client: &Client, header: &RequestHeader, reader: Undecoded
         offset_delete => group_offsets::delete,
         describe_groups => group_admin::describe,
         consumer_group_describe => consumer_groups::describe,
+        share_acknowledge => share_fetch::acknowledge,
+        share_group_describe => share_members::describe,
+        describe_share_group_offsets => share_admin::describe_offsets,
+        alter_share_group_offsets => share_admin::alter_offsets,
+        delete_share_group_offsets => share_admin::delete_offsets,
         list_groups => group_admin::list,
         delete_groups => group_admin::delete,
         describe_cluster => metadata::describe_cluster,

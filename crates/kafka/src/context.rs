@@ -6,6 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::KafkaConfig;
 use crate::metrics::Metrics;
+use crate::share_groups::ShareGroups;
 use crate::topics::TopicIds;
 
 #[derive(Debug)]
@@ -15,6 +16,7 @@ pub(crate) struct Context {
     pub(crate) gate: Gate,
     pub(crate) topic_ids: TopicIds,
     pub(crate) metrics: Metrics,
+    pub(crate) share_groups: ShareGroups,
     /// Cancelled when connections have to take no more requests.
     pub(crate) stopping: CancellationToken,
 }

@@ -13,8 +13,9 @@ use liftbridge_broker::{
 };
 use liftbridge_commitlog::RecordFault;
 use liftbridge_commitlog::kafka::KafkaBatchError;
-use liftbridge_gate::{Refusal, RefusalKind};
+use liftbridge_gate::{QueueRefusal, Refusal, RefusalKind};
 use liftbridge_kafka_codec::ErrorCode as Code;
+use liftbridge_queues::QueueError;
 use liftbridge_transactions::TransactionError;
 
 /// A code with a text for people. Not every response has a field for the text.
@@ -149,6 +150,37 @@ impl From<TransactionError> for Failure {
             E::Unavailable => Code::COORDINATOR_NOT_AVAILABLE,
         };
         Self::new(code, error)
+    }
+}
+
+/// The codes of a share group's coordinator.
+impl From<QueueRefusal> for Failure {
+    fn from(refusal: QueueRefusal) -> Self {
+        let error = match refusal {
+            QueueRefusal::Gate(refusal) if refusal.kind() == RefusalKind::Unavailable => {
+                return Self::new(Code::COORDINATOR_NOT_AVAILABLE, refusal);
+            }
+            QueueRefusal::Gate(refusal @ Refusal::Denied { action, .. }) => {
+                return Self::refused(action.kinds()[0], &refusal);
+            }
+            QueueRefusal::Gate(refusal) => return Self::refused(Kind::Group, &refusal),
+            QueueRefusal::Queue(error) => error,
+        };
+        let code = match error {
+            QueueError::NotFound(_) => Code::GROUP_ID_NOT_FOUND,
+            QueueError::NoStream(_) => Code::UNKNOWN_TOPIC_OR_PARTITION,
+            QueueError::HasMembers => Code::NON_EMPTY_GROUP,
+            QueueError::LevelNotReached | QueueError::Exists(_) | QueueError::Invalid(_) => Code::INVALID_REQUEST,
+            QueueError::Full(_) => Code::GROUP_MAX_SIZE_REACHED,
+            QueueError::Unavailable(_) | QueueError::Metadata(_) => Code::COORDINATOR_NOT_AVAILABLE,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<QueueError> for Failure {
+    fn from(error: QueueError) -> Self {
+        QueueRefusal::from(error).into()
     }
 }
 

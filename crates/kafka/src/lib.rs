@@ -7,7 +7,8 @@
 //! | `offer` | the requests and versions of each feature level |
 //! | `calls` | one file for each family of requests |
 //! | `coordinator` | the way to the groups, which the broker keeps |
-//! | `topic_configs` | between Kafka's topic configs and the settings of streams |
+//! | `share_groups` | the members and the sessions of share groups, which are only in memory |
+//! | `topic_configs`, `group_configs` | between Kafka's configs and the settings of streams and queues |
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
 //! `docs/kafka.md` is the manual.
@@ -18,11 +19,13 @@ mod connection;
 mod context;
 mod coordinator;
 mod failure;
+mod group_configs;
 mod listener;
 mod metrics;
 mod offer;
 mod requests;
 mod session;
+mod share_groups;
 mod topic_configs;
 mod topics;
 

@@ -97,6 +97,7 @@ impl KafkaListener {
         let context = Arc::new(Context {
             topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
             metrics: Metrics::new(),
+            share_groups: crate::share_groups::ShareGroups::new(),
             config: self.config.clone(),
             broker: broker.clone(),
             gate,

@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use liftbridge_broker::{Broker, CONSUMER_GROUPS_LEVEL, TRANSACTIONS_LEVEL};
+use liftbridge_broker::{Broker, CONSUMER_GROUPS_LEVEL, QUEUES_LEVEL, TRANSACTIONS_LEVEL};
 use liftbridge_kafka_codec::{Api, Call, messages as m};
 
 /// How often a connection looks at the level while an upgrade is not finalized.
@@ -34,6 +34,13 @@ const ADDITIONS: &[Addition] = &[
     added::<m::list_transactions::Request>(TRANSACTIONS_LEVEL, 0),
     added::<m::consumer_group_heartbeat::Request>(CONSUMER_GROUPS_LEVEL, 0),
     added::<m::consumer_group_describe::Request>(CONSUMER_GROUPS_LEVEL, 0),
+    added::<m::share_group_heartbeat::Request>(QUEUES_LEVEL, 0),
+    added::<m::share_group_describe::Request>(QUEUES_LEVEL, 0),
+    added::<m::share_fetch::Request>(QUEUES_LEVEL, 0),
+    added::<m::share_acknowledge::Request>(QUEUES_LEVEL, 0),
+    added::<m::describe_share_group_offsets::Request>(QUEUES_LEVEL, 0),
+    added::<m::alter_share_group_offsets::Request>(QUEUES_LEVEL, 0),
+    added::<m::delete_share_group_offsets::Request>(QUEUES_LEVEL, 0),
 ];
 
 /// What is offered at one feature level.
@@ -80,7 +87,10 @@ mod tests {
         let missing = |level| {
             Vec::from_iter(APIS.iter().filter(|api| Offer { level }.versions(api).is_none()).map(|api| api.key))
         };
-        assert_eq!([10, 11, 12].map(missing), [vec![24, 25, 26, 28, 61, 65, 66, 68, 69], vec![68, 69], vec![]]);
+        let added =
+            |level: u32| Vec::from_iter(missing(level - 1).into_iter().filter(|it| !missing(level).contains(it)));
+        let expected = [vec![24, 25, 26, 28, 61, 65, 66], vec![68, 69], vec![76, 77, 78, 79, 90, 91, 92]];
+        assert_eq!(([11, 12, 13].map(added), missing(13)), (expected, vec![]));
         let produce = |level| Offer { level }.versions(&m::produce::Request::API);
         assert_eq!([10, 11].map(produce), [Some(3..=11), Some(3..=13)]);
     }

@@ -60,7 +60,7 @@ pub(crate) struct Client {
     /// No request is read until it is over.
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
-    /// Tells it from other clients in the cache of the archive.
+    /// Tells it from other clients in the cache of the archive, and among share sessions.
     pub(crate) number: u64,
 }
 
@@ -115,12 +115,13 @@ impl Session {
                 client
             }
         };
+        let client = self.client.insert(client);
         // Kafka's responses have no code for a missing login. Clients expect the connection to be closed.
         if !client.caller.is_logged_in() || (client.caller.identity().is_anonymous() && !client.caller.may(ANY_CLIENT))
         {
             client.caller.ask(ANY_CLIENT).map_err(refused)?;
         }
-        Ok(self.client.insert(client))
+        Ok(client)
     }
 
     /// The client as the gate knows it, once it has logged in.
@@ -143,6 +144,14 @@ impl Session {
             requests,
             sequences: Sequences::default(),
             caller,
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(client) = &self.client {
+            self.context.share_groups.on_connection_end(client.number, self.context.stopping.is_cancelled());
         }
     }
 }

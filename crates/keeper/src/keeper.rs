@@ -38,6 +38,9 @@ pub trait LedLog: Debug + Send + Sync + 'static {
     /// Hands messages to the partition, in their order. Each is refused unless the leadership lasts. The outcomes come
     /// with the commits.
     fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>>;
+
+    /// Stores all of these messages or none, and waits for their commit. A single one may have any size.
+    fn append_together(&self, messages: Vec<Message>) -> BoxFuture<'_, Result<(), PublishError>>;
 }
 
 /// Why a request has no answer. After `Loading` and `NotLeader`, none of its records is stored, unless the request

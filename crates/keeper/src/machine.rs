@@ -29,6 +29,9 @@ pub trait Machine: Debug + Send + 'static {
     const FOLLOWS_LOG: bool;
     /// Whether it stays unloaded while it lacks damaged records that another replica may have.
     const NEEDS_ALL_RECORDS: bool = false;
+    /// Whether no record may be stored unless all records before it are. Otherwise the partition may refuse one record
+    /// of a write and take the next.
+    const NEEDS_ORDER: bool = false;
 
     /// Takes in a committed record. It gets the records in the order of the log.
     ///
@@ -36,7 +39,8 @@ pub trait Machine: Debug + Send + 'static {
     /// Why the record is skipped.
     fn replay(&mut self, record: &Record) -> Result<(), String>;
 
-    /// Some records before `end` are damaged here. Another replica may have them, and may lead later.
+    /// Some records before `end` are damaged here. Another replica may have them, and may lead later. With
+    /// [`Self::NEEDS_ALL_RECORDS`], they are lost for good.
     fn on_damage(&mut self, _end: Offset) {}
 
     /// The log is loaded, and requests follow.

@@ -11,6 +11,7 @@ mod membership;
 mod operations;
 mod partitions;
 mod producers;
+mod queues;
 mod replicas;
 mod streams;
 #[cfg(test)]

@@ -8,7 +8,7 @@ use liftbridge_types::{ArchivePointer, BrokerIncarnation, ObjectId, PartitionId,
 use crate::cluster_state::ClusterState;
 use crate::command::CreateStream;
 use crate::log_index::LogIndex;
-use crate::state::{ArchiveLocation, Partition, Stream};
+use crate::state::{ArchiveLocation, Partition, Queue, Stream};
 
 /// The streams and rights of a cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct Catalogue {
     pub access: AccessState,
     /// Cursors from an import. Those of a cluster are in its stream `__cursors`.
     pub cursors: Vec<CataloguedCursor>,
+    /// By name. What they have done is in the stream `__queues`.
+    pub queues: Vec<Arc<Queue>>,
 }
 
 /// One stream of a catalogue.
@@ -104,6 +106,7 @@ impl ClusterState {
             writers: writers.collect(),
             access: AccessState { token_keys: Arc::default(), decoy_key: None, ..(*self.access).clone() },
             cursors: Vec::new(),
+            queues: self.queues.iter().cloned().collect(),
         }
     }
 }

@@ -9,11 +9,11 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{CONSUMER_GROUPS_LEVEL, Command};
+use crate::command::{Command, QUEUES_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Producers, Streams};
+use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Producers, Queues, Streams};
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
@@ -22,8 +22,8 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Produc
 /// idempotent producers, message ids and atomic batches. Level 7 allows Kafka's protocol and adding partitions.
 /// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
 /// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
-/// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`.
-pub const FEATURE_LEVEL: u32 = CONSUMER_GROUPS_LEVEL;
+/// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
+pub const FEATURE_LEVEL: u32 = QUEUES_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -57,6 +57,7 @@ pub struct ClusterState {
     pub(crate) access: Arc<AccessState>,
     pub(crate) producers: Arc<Producers>,
     pub(crate) archive: ArchiveState,
+    pub(crate) queues: Queues,
 }
 
 impl ClusterState {
@@ -74,6 +75,7 @@ impl ClusterState {
             access: Arc::default(),
             producers: Arc::default(),
             archive: ArchiveState::default(),
+            queues: Queues::default(),
         }
     }
 
@@ -136,6 +138,11 @@ impl ClusterState {
         &self.archive
     }
 
+    /// The queues.
+    pub fn queues(&self) -> &Queues {
+        &self.queues
+    }
+
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
     pub(crate) fn digest(&mut self, index: LogIndex, bytes: &[u8]) {
         self.digest = self.digest.map(|digest| digest.then(index, bytes));
@@ -195,6 +202,11 @@ impl ClusterState {
                 Ok(moves.into_iter().filter_map(|one| self.move_leader(index, one).ok()).flatten().collect())
             }
             Command::Archive(command) => self.change_archive(index, command),
+            Command::PutQueue(queue) => self.put_queue(index, *queue).map(|()| Vec::new()),
+            Command::RemoveQueue(id) => {
+                self.queues.remove(id);
+                Ok(Vec::new())
+            }
             Command::ChangeAccess(change) => {
                 Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
                 Ok(Vec::new())

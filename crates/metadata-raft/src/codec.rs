@@ -10,6 +10,7 @@ mod kafka;
 mod membership;
 mod overrides;
 mod producers;
+mod queues;
 mod raft_message;
 mod raft_record;
 mod rejection;
@@ -117,6 +118,9 @@ pub enum DecodeError {
     /// This version does not know a setting.
     #[error(transparent)]
     Setting(#[from] UnknownSetting),
+    /// This version does not take a setting of a queue.
+    #[error(transparent)]
+    QueueSetting(#[from] liftbridge_types::InvalidQueueSetting),
     /// A text is not a valid subject.
     #[error("stream subject: {0}")]
     Subject(#[from] InvalidSubject),

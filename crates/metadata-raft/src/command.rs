@@ -22,6 +22,7 @@ use liftbridge_types::{
 
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
+use crate::state::Queue;
 
 pub use archive::{
     ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AnnounceUploader, ArchiveCommand, ArchivedPartition, AttachArchive, CommitArchive,
@@ -43,6 +44,12 @@ pub const TRANSACTIONS_LEVEL: u32 = 11;
 
 /// The feature level from which Kafka's groups may have the type `consumer` (KIP-848).
 pub const CONSUMER_GROUPS_LEVEL: u32 = 12;
+
+/// The feature level from which a cluster may have queues.
+pub const QUEUES_LEVEL: u32 = 13;
+
+/// The most queues of a cluster.
+pub const QUEUES_MAX: u32 = 10_000;
 
 /// The most partitions one stream may have.
 pub const PARTITIONS_PER_STREAM_MAX: u32 = 10_000;
@@ -122,6 +129,10 @@ pub enum Command {
     MoveLeaders(Vec<MoveLeader>),
     /// Change what the cluster knows about its archive.
     Archive(ArchiveCommand),
+    /// Create a queue, or replace the version of it that this one names.
+    PutQueue(Box<Queue>),
+    /// Delete the queue with this id, if it exists.
+    RemoveQueue(u64),
 }
 
 impl Command {
@@ -130,6 +141,7 @@ impl Command {
         match self {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
+            Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
             Self::Archive(_) => ARCHIVE_LEVEL,
             _ if archive::names_archive(self) => ARCHIVE_LEVEL,
             Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,

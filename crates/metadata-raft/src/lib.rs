@@ -57,8 +57,9 @@ pub use command::{
     ChosenNames, Command, CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade,
     GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
     OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
-    PartitionName, PauseStream, PreferLeader, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount,
-    ReportCoordinator, ResumeStream, SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    PartitionName, PauseStream, PreferLeader, QUEUES_LEVEL, QUEUES_MAX, RegisterBroker, ReleaseProducerNames,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetMaintenance, SetReadonly, SetReplicaCount,
+    TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -78,5 +79,6 @@ pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, Standing};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
     ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, NamedProducer, Node, Nodes, Partition,
-    PartitionArchive, Producers, ReassignedPartition, RoundAnswer, Stream, Streams, Uploader,
+    PartitionArchive, Producers, Queue, QueuedStream, Queues, ReassignedPartition, RoundAnswer, Stream, Streams,
+    Uploader,
 };

@@ -156,6 +156,9 @@ pub enum Rejection {
         /// How many it has.
         held: u32,
     },
+    /// The cluster has all the queues that it can have, or the queue's owner has its share of them.
+    #[error("there is no room for more queues")]
+    TooManyQueues,
     /// A change of rules, users or quotas is not possible.
     #[error(transparent)]
     Access(AccessRejection),

@@ -8,6 +8,7 @@ mod groups;
 mod nodes;
 mod partitions;
 mod producers;
+mod queues;
 mod streams;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
@@ -18,4 +19,5 @@ pub use groups::{CoordinatorReports, Group, GroupMember, Groups};
 pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Partition};
 pub use producers::{NamedProducer, Producers};
+pub use queues::{Queue, QueuedStream, Queues};
 pub use streams::{Stream, Streams};

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
+use crate::errors::SubscribeError;
 use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage, clean_stop};
 use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
@@ -58,6 +59,12 @@ struct Pools {
     workers: Workers<Partition>,
     compactors: Workers<CompactionPass>,
     scrubbers: Workers<ScrubPass>,
+}
+
+/// A place under the limit on subscriptions, until it is dropped.
+#[derive(Debug)]
+pub struct SubscriptionPlace {
+    _claim: liftbridge_pool::Claim,
 }
 
 impl PartitionHost {
@@ -175,6 +182,16 @@ impl PartitionHost {
     /// The master keys of encrypted logs.
     pub fn keys(&self) -> &KeyRing {
         &self.server.keys
+    }
+
+    /// Counts a reader that is no [`Subscription`](crate::Subscription) against the limit on those.
+    ///
+    /// # Errors
+    /// When the server has as many as it allows, or the owner has its share.
+    pub fn admit_subscription(&self, owner: Option<&Owner>) -> Result<SubscriptionPlace, SubscribeError> {
+        let limit = self.server.limits.subscriptions_max;
+        let claim = self.server.admit_subscription(owner).ok_or(SubscribeError::TooManySubscriptions { limit })?;
+        Ok(SubscriptionPlace { _claim: claim })
     }
 
     /// The metrics of partitions and subscriptions.

@@ -41,6 +41,8 @@ pub struct Publish {
     pub rest: Option<Arc<[Message]>>,
     /// The leadership that another server has forwarded it to. Earlier releases name none.
     pub forwarded_to: Option<LeaderEpoch>,
+    /// Whether a server has made the message, such as a dead letter. It may exceed the limit of size for clients.
+    pub is_from_server: bool,
 }
 
 impl Publish {
@@ -60,6 +62,7 @@ impl Publish {
             owner: None,
             rest: None,
             forwarded_to: None,
+            is_from_server: false,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The wire form of each call between servers.
 
+mod queues;
 mod transactions;
 
 use std::time::Duration;
@@ -42,6 +43,11 @@ macro_rules! rpcs {
             ChangeName change_name: ChangeName;
             Prepare prepare: Prepare;
             WriteMarkers write_markers: WriteMarkers;
+            QueueStore ask_queue_store: liftbridge_queues::StoreCall;
+            Take take_from_queue: liftbridge_queues::Take;
+            Settle settle_in_queue: liftbridge_queues::SettleTickets;
+            QueueProgress fetch_queue_progress: liftbridge_queues::AskProgress;
+            ChangeQueuePartition change_queue_partition: liftbridge_queues::ChangePartition;
         }
     };
 }
@@ -62,11 +68,12 @@ pub(crate) enum Share<'a, A> {
 /// The calls for clients that take turns with each other. A call may wait for one of a later queue, so they share none.
 #[derive(Clone, Copy)]
 pub(crate) enum Queue {
-    /// Cursors and transactional names. A cursor may wait for the end of a transaction.
+    /// Cursors, transactional names and acks of queues. A cursor may wait for the end of a transaction, and an ack
+    /// for the write of its state.
     Requests,
     /// Joins and ends of transactions. They wait for votes and markers.
     Transactions,
-    /// Votes, markers, and questions about them. They wait only for replicas.
+    /// Votes, markers, questions about them, and the states of queues. They wait only for replicas.
     Decisions,
 }
 

@@ -1,7 +1,7 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
 //! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Transactions`,
-//! `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the answer.
+//! `Queues`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the answer.
 
 mod access;
 mod admin;
@@ -28,6 +28,7 @@ mod publish;
 mod publish_async;
 mod publish_to_subject;
 mod publishing_route;
+mod queues;
 mod read;
 mod request_body;
 mod request_messages;

@@ -308,6 +308,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
             timeout_max: config.transaction_timeout_max,
             ..Default::default()
         },
+        queues_bytes_max: config.queues_bytes_max as u64,
         subscriptions_max: config.subscriptions_max,
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,

@@ -70,6 +70,8 @@ rows! {
     /// The transactional names, each with its newest transaction. The ids of producers depend on the 8.
     TRANSACTIONS =
         InternalStream { name: "__transactions", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    /// Which messages each queue has done, and which are open.
+    QUEUES = InternalStream { name: "__queues", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
 }
 
 /// The row with this name.

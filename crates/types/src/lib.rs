@@ -17,6 +17,7 @@ mod name_pattern;
 mod names;
 mod position;
 mod producer;
+mod queue_settings;
 mod rfc3339;
 mod setting_texts;
 mod size_text;
@@ -57,6 +58,7 @@ pub use names::{
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
+pub use queue_settings::{InvalidQueueSetting, QueueSettings, QueueStart};
 pub use rfc3339::TimeText;
 pub use setting_texts::AppliedSetting;
 pub use size_text::{InvalidSize, parse as parse_size, readable as readable_size, write as size_text};

@@ -4637,7 +4637,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4736,6 +4736,12 @@ pub mod metadata_command {
         /// Feature level 10.
         #[prost(message, tag = "42")]
         ReleaseProducerNames(super::ReleaseProducerNamesCommand),
+        /// From feature level 13 on.
+        #[prost(message, tag = "43")]
+        PutQueue(super::QueueState),
+        /// The id of the queue.
+        #[prost(uint64, tag = "44")]
+        RemoveQueue(u64),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5241,6 +5247,9 @@ pub struct MetadataState {
     pub producers: ::prost::alloc::vec::Vec<NamedProducerState>,
     #[prost(message, optional, tag = "13")]
     pub archive: ::core::option::Option<ArchiveState>,
+    /// By name.
+    #[prost(message, repeated, tag = "14")]
+    pub queues: ::prost::alloc::vec::Vec<QueueState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5793,6 +5802,8 @@ pub struct Catalogue {
     pub access: ::core::option::Option<AccessSnapshot>,
     #[prost(message, repeated, tag = "9")]
     pub cursors: ::prost::alloc::vec::Vec<CataloguedCursor>,
+    #[prost(message, repeated, tag = "10")]
+    pub queues: ::prost::alloc::vec::Vec<QueueState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CataloguedStream {
@@ -5825,6 +5836,46 @@ pub struct CataloguedCursor {
     pub partition: i32,
     #[prost(int64, tag = "4")]
     pub position: i64,
+}
+/// A queue. In a command, `version` is that of the queue that it replaces, or 0 for a new one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueState {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "4")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "5")]
+    pub has_kafka_defaults: bool,
+    #[prost(message, repeated, tag = "6")]
+    pub settings: ::prost::alloc::vec::Vec<QueueSettingState>,
+    #[prost(message, repeated, tag = "7")]
+    pub streams: ::prost::alloc::vec::Vec<QueuedStreamState>,
+    #[prost(bool, tag = "8")]
+    pub is_share_group: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSettingState {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuedStreamState {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The index at which the stream was added. 0 in the command that adds it.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(uint64, tag = "3")]
+    pub stream_id: u64,
+    /// The first offset in each partition. Zeros at the end are left out.
+    #[prost(uint64, repeated, tag = "4")]
+    pub starts: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftMessage {
@@ -5884,7 +5935,7 @@ pub struct RaftSnapshot {
 pub struct MetadataRejection {
     #[prost(
         oneof = "metadata_rejection::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub reason: ::core::option::Option<metadata_rejection::Reason>,
 }
@@ -5952,6 +6003,8 @@ pub mod metadata_rejection {
         /// The number of names that the owner has.
         #[prost(uint32, tag = "29")]
         ProducerNamesShare(u32),
+        #[prost(message, tag = "30")]
+        TooManyQueues(super::RejectedEmpty),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7125,6 +7178,1398 @@ pub mod operations_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "liftbridge.v1.Operations";
     impl<T> tonic::server::NamedService for OperationsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The most messages, up to 1,000. 0: one.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    /// How long to wait for the first message, up to a minute.
+    #[prost(uint32, tag = "3")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<TakenMessage>,
+    /// For so long, no other member gets them.
+    #[prost(uint64, tag = "2")]
+    pub lock_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakenMessage {
+    #[prost(string, tag = "1")]
+    pub ticket: ::prost::alloc::string::String,
+    /// The number of this try, from 1.
+    #[prost(uint32, tag = "2")]
+    pub tries: u32,
+    #[prost(message, optional, tag = "3")]
+    pub message: ::core::option::Option<crate::api::Message>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Up to 10,000.
+    #[prost(message, repeated, tag = "2")]
+    pub outcomes: ::prost::alloc::vec::Vec<TicketOutcome>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TicketOutcome {
+    #[prost(string, tag = "1")]
+    pub ticket: ::prost::alloc::string::String,
+    #[prost(enumeration = "QueueOutcome", tag = "2")]
+    pub outcome: i32,
+    /// With RETRY and REJECT. The first 1,024 bytes are kept.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    /// With RETRY, instead of the queue's delay.
+    #[prost(uint64, optional, tag = "4")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettleResponse {
+    /// One for each outcome, in their order.
+    #[prost(enumeration = "SettleResult", repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    /// Only in the first request. Its response has neither a delivery nor an answer.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only in the first request: the name under which operators see the member.
+    #[prost(string, tag = "2")]
+    pub member: ::prost::alloc::string::String,
+    /// Gets one delivery. Send the next ask only after that.
+    #[prost(message, optional, tag = "3")]
+    pub ask: ::core::option::Option<WorkAsk>,
+    /// If there are any, they get one answer. Answers come in the order of their requests.
+    #[prost(message, repeated, tag = "4")]
+    pub outcomes: ::prost::alloc::vec::Vec<RangeOutcome>,
+    /// Ends the call after the last answer, and releases the messages that the member still holds.
+    #[prost(bool, tag = "5")]
+    pub closes: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkAsk {
+    /// The most messages.
+    #[prost(uint32, tag = "1")]
+    pub limit: u32,
+    /// Whether the delivery waits until there is a message. It may still be empty.
+    #[prost(bool, tag = "2")]
+    pub waits: bool,
+}
+/// One outcome for neighbouring messages of one handout.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeOutcome {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub serial: u64,
+    #[prost(message, optional, tag = "4")]
+    pub offsets: ::core::option::Option<OffsetSpan>,
+    #[prost(enumeration = "QueueOutcome", tag = "5")]
+    pub outcome: i32,
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "7")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetSpan {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    /// The offset after the last one.
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    #[prost(message, optional, tag = "1")]
+    pub delivery: ::core::option::Option<WorkDelivery>,
+    #[prost(message, optional, tag = "2")]
+    pub answer: ::core::option::Option<WorkAnswer>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkDelivery {
+    #[prost(message, repeated, tag = "1")]
+    pub handouts: ::prost::alloc::vec::Vec<WorkHandout>,
+    /// Whether another ask would get messages now.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+    #[prost(uint64, tag = "3")]
+    pub lock_ms: u64,
+}
+/// Messages of one partition that are given together.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkHandout {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The subject of a message without the header `subject`.
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub serial: u64,
+    #[prost(uint32, tag = "6")]
+    pub tries: u32,
+    /// A batch as `Batches.Read` sends it.
+    #[prost(bytes = "bytes", tag = "15")]
+    pub batch: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkAnswer {
+    /// One for each outcome, in their order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<RangeResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeResult {
+    /// The messages whose ticket no longer counts.
+    #[prost(message, repeated, tag = "1")]
+    pub over: ::prost::alloc::vec::Vec<OffsetSpan>,
+    /// Whether the outcome of the other ones may not be stored.
+    #[prost(bool, tag = "2")]
+    pub is_in_doubt: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Whether the queue is new. Otherwise it must exist.
+    #[prost(bool, tag = "2")]
+    pub creates: bool,
+    /// All its streams. Empty: those that it has.
+    #[prost(string, repeated, tag = "3")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The settings to change, by their names in the manual.
+    #[prost(map = "string, string", tag = "4")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDefinition {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// All settings, by their names in the manual.
+    #[prost(map = "string, string", tag = "3")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueuesRequest {
+    /// Only later names are listed.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueuesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueDefinition>,
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedQueue {
+    #[prost(message, optional, tag = "1")]
+    pub definition: ::core::option::Option<QueueDefinition>,
+    /// Those that are connected, or wait in a call.
+    #[prost(string, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartition>,
+    /// Why the queue does not go on, or why the numbers may be old.
+    #[prost(string, repeated, tag = "4")]
+    pub troubles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePartition {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The first offset that is not done.
+    #[prost(uint64, tag = "3")]
+    pub oldest: u64,
+    /// The offsets that were never given. Absent if the leader has not answered.
+    #[prost(uint64, optional, tag = "4")]
+    pub backlog: ::core::option::Option<u64>,
+    /// The open messages.
+    #[prost(uint64, tag = "5")]
+    pub given: u64,
+    #[prost(uint64, tag = "6")]
+    pub waiting: u64,
+    #[prost(uint64, tag = "7")]
+    pub leaving: u64,
+    /// For how long the oldest of them has been open.
+    #[prost(uint64, tag = "8")]
+    pub open_for_ms: u64,
+    /// The messages that are done, since the queue got the stream.
+    #[prost(uint64, tag = "9")]
+    pub acked: u64,
+    #[prost(uint64, tag = "10")]
+    pub dead: u64,
+    #[prost(uint64, tag = "11")]
+    pub dropped: u64,
+    #[prost(uint64, tag = "12")]
+    pub missed: u64,
+    /// Why messages are not given or not copied.
+    #[prost(string, tag = "13")]
+    pub trouble: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeekQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Empty: all streams of the queue.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    /// Absent: all partitions.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    #[prost(oneof = "seek_queue_request::To", tags = "4, 5")]
+    pub to: ::core::option::Option<seek_queue_request::To>,
+}
+/// Nested message and enum types in `SeekQueueRequest`.
+pub mod seek_queue_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum To {
+        /// `earliest`, `new` or a time, as the setting `start` takes them.
+        #[prost(string, tag = "4")]
+        Start(::prost::alloc::string::String),
+        /// One outside of the partition becomes its start or its end.
+        #[prost(uint64, tag = "5")]
+        Offset(u64),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// `tries`, `rejected` or `report`. Empty: any.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// Only letters that were stored at this time or later, in nanoseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "3")]
+    pub since: ::core::option::Option<i64>,
+    /// Only letters at this place of the dead letter stream.
+    #[prost(int32, optional, tag = "4")]
+    pub partition: ::core::option::Option<i32>,
+    #[prost(uint64, optional, tag = "5")]
+    pub offset: ::core::option::Option<u64>,
+    /// Whether letters count that were replayed before.
+    #[prost(bool, tag = "6")]
+    pub with_replayed: bool,
+    /// For a replay: whether a letter whose original is gone is published to the original's stream.
+    #[prost(bool, tag = "7")]
+    pub publishes: bool,
+    /// The `next` of the response before.
+    #[prost(message, optional, tag = "8")]
+    pub from: ::core::option::Option<DeadLettersPlace>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLettersPlace {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The end of the partition when the calls reached it. So a replay ends while its messages die again.
+    #[prost(uint64, optional, tag = "3")]
+    pub end: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLettersResponse {
+    /// A list has the letters that match. A replay has those whose original is gone, and that were not published.
+    #[prost(message, repeated, tag = "1")]
+    pub letters: ::prost::alloc::vec::Vec<DescribedDeadLetter>,
+    #[prost(uint64, tag = "2")]
+    pub replayed_count: u64,
+    #[prost(uint64, tag = "3")]
+    pub published_count: u64,
+    #[prost(message, optional, tag = "4")]
+    pub next: ::core::option::Option<DeadLettersPlace>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedDeadLetter {
+    /// The letter as a message of the dead letter stream.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<crate::api::Message>,
+    /// The place of its original.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    #[prost(uint32, tag = "5")]
+    pub tries: u32,
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub is_replayed: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueOutcome {
+    /// Refused. A forgotten field must not acknowledge a message.
+    Unspecified = 0,
+    /// The message is done.
+    Ack = 1,
+    /// This try has failed. After the last one, the message becomes a dead letter.
+    Retry = 2,
+    /// No try can succeed. The message becomes a dead letter now.
+    Reject = 3,
+    /// The member still works on it. The lock begins anew.
+    Extend = 4,
+    /// The member has not begun it. The try does not count.
+    Release = 5,
+}
+impl QueueOutcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_OUTCOME_UNSPECIFIED",
+            Self::Ack => "QUEUE_OUTCOME_ACK",
+            Self::Retry => "QUEUE_OUTCOME_RETRY",
+            Self::Reject => "QUEUE_OUTCOME_REJECT",
+            Self::Extend => "QUEUE_OUTCOME_EXTEND",
+            Self::Release => "QUEUE_OUTCOME_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_OUTCOME_ACK" => Some(Self::Ack),
+            "QUEUE_OUTCOME_RETRY" => Some(Self::Retry),
+            "QUEUE_OUTCOME_REJECT" => Some(Self::Reject),
+            "QUEUE_OUTCOME_EXTEND" => Some(Self::Extend),
+            "QUEUE_OUTCOME_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SettleResult {
+    /// The outcome may or may not count. Send it again.
+    Unavailable = 0,
+    /// The outcome is stored.
+    Ok = 1,
+    /// The ticket no longer counts: the message is settled, was given again, or has another leader.
+    TicketOver = 2,
+}
+impl SettleResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unavailable => "SETTLE_RESULT_UNAVAILABLE",
+            Self::Ok => "SETTLE_RESULT_OK",
+            Self::TicketOver => "SETTLE_RESULT_TICKET_OVER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SETTLE_RESULT_UNAVAILABLE" => Some(Self::Unavailable),
+            "SETTLE_RESULT_OK" => Some(Self::Ok),
+            "SETTLE_RESULT_TICKET_OVER" => Some(Self::TicketOver),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queues_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
+    #[derive(Debug, Clone)]
+    pub struct QueuesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueuesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueuesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueuesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueuesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
+        /// message that the member holds has failed its try. A client keeps one call to each server.
+        pub async fn work(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Work",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Work"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Takes messages from all leaders. Any server answers this call and all below.
+        pub async fn take(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TakeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Take",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Take"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Says what has become of messages. The answer comes when that is stored.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Settle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates or changes a queue. It makes the queue's own streams that are missing.
+        pub async fn put_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueDefinition>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/PutQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue. Its streams stay.
+        pub async fn remove_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/RemoveQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The queues that the caller may describe, by name.
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn describe_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/DescribeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes all messages before a position done, and no others. The queue must have no members.
+        pub async fn seek_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SeekQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/SeekQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads a part of the dead letters. Call it again with `next` until that is absent.
+        pub async fn list_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ListDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The same, and gives the message of each letter to the queue again.
+        pub async fn replay_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ReplayDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queues_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueuesServer.
+    #[async_trait]
+    pub trait Queues: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Work method.
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
+        /// message that the member holds has failed its try. A client keeps one call to each server.
+        async fn work(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
+        /// Takes messages from all leaders. Any server answers this call and all below.
+        async fn take(
+            &self,
+            request: tonic::Request<super::TakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TakeResponse>, tonic::Status>;
+        /// Says what has become of messages. The answer comes when that is stored.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        /// Creates or changes a queue. It makes the queue's own streams that are missing.
+        async fn put_queue(
+            &self,
+            request: tonic::Request<super::PutQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status>;
+        /// Deletes a queue. Its streams stay.
+        async fn remove_queue(
+            &self,
+            request: tonic::Request<super::QueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQueueResponse>,
+            tonic::Status,
+        >;
+        /// The queues that the caller may describe, by name.
+        async fn list_queues(
+            &self,
+            request: tonic::Request<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
+        async fn describe_queue(
+            &self,
+            request: tonic::Request<super::QueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status>;
+        /// Makes all messages before a position done, and no others. The queue must have no members.
+        async fn seek_queue(
+            &self,
+            request: tonic::Request<super::SeekQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status>;
+        /// Reads a part of the dead letters. Call it again with `next` until that is absent.
+        async fn list_dead_letters(
+            &self,
+            request: tonic::Request<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
+        /// The same, and gives the message of each letter to the queue again.
+        async fn replay_dead_letters(
+            &self,
+            request: tonic::Request<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
+    #[derive(Debug)]
+    pub struct QueuesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueuesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueuesServer<T>
+    where
+        T: Queues,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/liftbridge.v1.Queues/Work" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
+                        type Response = super::WorkResponse;
+                        type ResponseStream = T::WorkStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::work(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/Take" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::TakeRequest>
+                    for TakeSvc<T> {
+                        type Response = super::TakeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::take(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/Settle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::SettleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/PutQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutQueueSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::PutQueueRequest>
+                    for PutQueueSvc<T> {
+                        type Response = super::QueueDefinition;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::put_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/RemoveQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveQueueSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
+                    for RemoveQueueSvc<T> {
+                        type Response = super::RemoveQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::remove_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/ListQueues" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueuesSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuesRequest>
+                    for ListQueuesSvc<T> {
+                        type Response = super::ListQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::list_queues(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueuesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/DescribeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeQueueSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
+                    for DescribeQueueSvc<T> {
+                        type Response = super::DescribedQueue;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::describe_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/SeekQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekQueueSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest>
+                    for SeekQueueSvc<T> {
+                        type Response = super::DescribedQueue;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::seek_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/ListDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeadLettersSvc<T: Queues>(pub Arc<T>);
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for ListDeadLettersSvc<T> {
+                        type Response = super::DeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::list_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeadLettersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/ReplayDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplayDeadLettersSvc<T: Queues>(pub Arc<T>);
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for ReplayDeadLettersSvc<T> {
+                        type Response = super::DeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::replay_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplayDeadLettersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueuesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "liftbridge.v1.Queues";
+    impl<T> tonic::server::NamedService for QueuesServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -8542,6 +9987,9 @@ pub struct ForwardedPublish {
     /// The epoch in which the receiver leads, as far as the sender knows. A later leadership refuses the message.
     #[prost(uint64, optional, tag = "13")]
     pub leader_epoch: ::core::option::Option<u64>,
+    /// A server has made the message, so it may exceed the limit of size for clients.
+    #[prost(bool, tag = "14")]
+    pub is_from_server: bool,
     #[prost(bytes = "bytes", tag = "15")]
     pub value: ::prost::bytes::Bytes,
 }
@@ -9130,6 +10578,163 @@ pub struct WriteMarkersAnswer {
     #[prost(message, repeated, tag = "1")]
     pub missing: ::prost::alloc::vec::Vec<TransactionParticipant>,
 }
+/// Heads and pages have the bytes that `__queues` stores (docs/log-format.md).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueStateChange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub head: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub pages: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStoreRequest {
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    #[prost(enumeration = "QueueStoreAction", tag = "2")]
+    pub action: i32,
+    #[prost(message, repeated, tag = "3")]
+    pub states: ::prost::alloc::vec::Vec<QueueStateChange>,
+}
+/// The answer to each call about a queue. A call fills the fields that it needs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueAnswer {
+    /// Absent if the call has succeeded.
+    #[prost(message, optional, tag = "1")]
+    pub refusal: ::core::option::Option<QueueRefusal>,
+    #[prost(message, repeated, tag = "2")]
+    pub states: ::prost::alloc::vec::Vec<QueueStateChange>,
+    #[prost(message, repeated, tag = "3")]
+    pub progress: ::prost::alloc::vec::Vec<QueueProgress>,
+    #[prost(bool, tag = "4")]
+    pub is_full: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub handouts: ::prost::alloc::vec::Vec<QueueHandout>,
+    #[prost(message, repeated, tag = "6")]
+    pub results: ::prost::alloc::vec::Vec<RangeResult>,
+    #[prost(string, repeated, tag = "7")]
+    pub members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "8")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "9")]
+    pub gone: ::prost::alloc::vec::Vec<QueueOriginal>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueRefusal {
+    /// As in the trailer `liftbridge-reason`.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueProgress {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub head: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub oldest: u64,
+    #[prost(uint64, tag = "3")]
+    pub given: u64,
+    #[prost(uint64, tag = "4")]
+    pub waiting: u64,
+    #[prost(uint64, tag = "5")]
+    pub leaving: u64,
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "6")]
+    pub open_since: ::core::option::Option<i64>,
+    #[prost(string, optional, tag = "7")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTakeRequest {
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(string, optional, tag = "3")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "4")]
+    pub limit: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes_max: u64,
+    #[prost(uint64, tag = "6")]
+    pub wait_ms: u64,
+    #[prost(bool, tag = "7")]
+    pub holds_others: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueHandout {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetSpan>,
+    #[prost(uint32, tag = "4")]
+    pub tries: u32,
+    #[prost(uint64, tag = "5")]
+    pub serial: u64,
+    #[prost(bool, tag = "6")]
+    pub is_alone: bool,
+    #[prost(bytes = "bytes", tag = "15")]
+    pub batch: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueSettleRequest {
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<QueueSettlement>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSettlement {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub start: u64,
+    #[prost(uint64, tag = "4")]
+    pub end: u64,
+    #[prost(uint64, tag = "5")]
+    pub serial: u64,
+    /// Its name in the HTTP API.
+    #[prost(string, tag = "6")]
+    pub verdict: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "8")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueProgressRequest {
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    #[prost(bool, tag = "2")]
+    pub wakes: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueChangeRequest {
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint64, tag = "3")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    /// Absent: the originals are opened again.
+    #[prost(uint64, optional, tag = "5")]
+    pub seek: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "6")]
+    pub originals: ::prost::alloc::vec::Vec<QueueOriginal>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueOriginal {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(int64, tag = "2")]
+    pub time: i64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ForwardedAckPolicy {
@@ -9188,6 +10793,38 @@ impl ForwardedDuplicate {
             "FORWARDED_DUPLICATE_STAMP" => Some(Self::Stamp),
             "FORWARDED_DUPLICATE_ID" => Some(Self::Id),
             "FORWARDED_DUPLICATE_REFUSED_ID" => Some(Self::RefusedId),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueStoreAction {
+    Describe = 0,
+    Read = 1,
+    Load = 2,
+    Save = 3,
+}
+impl QueueStoreAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Describe => "QUEUE_STORE_ACTION_DESCRIBE",
+            Self::Read => "QUEUE_STORE_ACTION_READ",
+            Self::Load => "QUEUE_STORE_ACTION_LOAD",
+            Self::Save => "QUEUE_STORE_ACTION_SAVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_STORE_ACTION_DESCRIBE" => Some(Self::Describe),
+            "QUEUE_STORE_ACTION_READ" => Some(Self::Read),
+            "QUEUE_STORE_ACTION_LOAD" => Some(Self::Load),
+            "QUEUE_STORE_ACTION_SAVE" => Some(Self::Save),
             _ => None,
         }
     }
@@ -10194,6 +11831,113 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
+        pub async fn ask_queue_store(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueStoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskQueueStore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The next four are about a queue in the partitions that are led here.
+        pub async fn take_from_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueTakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/TakeFromQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn settle_in_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueSettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/SettleInQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn fetch_queue_progress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueProgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchQueueProgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn change_queue_partition(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueChangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeQueuePartition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -10382,6 +12126,28 @@ pub mod peer_server {
             tonic::Response<super::WriteMarkersAnswer>,
             tonic::Status,
         >;
+        /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
+        async fn ask_queue_store(
+            &self,
+            request: tonic::Request<super::QueueStoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
+        /// The next four are about a queue in the partitions that are led here.
+        async fn take_from_queue(
+            &self,
+            request: tonic::Request<super::QueueTakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
+        async fn settle_in_queue(
+            &self,
+            request: tonic::Request<super::QueueSettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
+        async fn fetch_queue_progress(
+            &self,
+            request: tonic::Request<super::QueueProgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
+        async fn change_queue_partition(
+            &self,
+            request: tonic::Request<super::QueueChangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -11459,6 +13225,223 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WriteMarkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/AskQueueStore" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskQueueStoreSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueStoreRequest>
+                    for AskQueueStoreSvc<T> {
+                        type Response = super::QueueAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueStoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::ask_queue_store(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskQueueStoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/TakeFromQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeFromQueueSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueTakeRequest>
+                    for TakeFromQueueSvc<T> {
+                        type Response = super::QueueAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueTakeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::take_from_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeFromQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/SettleInQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleInQueueSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueSettleRequest>
+                    for SettleInQueueSvc<T> {
+                        type Response = super::QueueAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueSettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::settle_in_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleInQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchQueueProgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchQueueProgressSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::QueueProgressRequest>
+                    for FetchQueueProgressSvc<T> {
+                        type Response = super::QueueAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueProgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_queue_progress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchQueueProgressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/ChangeQueuePartition" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeQueuePartitionSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueChangeRequest>
+                    for ChangeQueuePartitionSvc<T> {
+                        type Response = super::QueueAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueChangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::change_queue_partition(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeQueuePartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -171,7 +171,7 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 12)] {
+    for (finalize, level) in [("manual", 2), ("auto", 13)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

@@ -64,6 +64,8 @@ pub struct StorageTroubles {
     pub full_tables: Vec<String>,
     /// A line about transactions that it coordinates, if their time-out has had no effect.
     pub transaction_trouble: Option<String>,
+    /// Queues whose failed messages cannot be copied.
+    pub queue_trouble: Option<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

@@ -18,14 +18,14 @@ use tokio::time::timeout;
 
 use crate::broker::AdminCalls;
 use crate::histories::MeasuredLags;
-use crate::peers::calls::{AskCommitted, AskGroupStreams};
+use crate::peers::calls::AskGroupStreams;
 use crate::read::KeptPositions;
-use crate::reports::{CommittedRanges, GroupLag, GroupStream, KafkaGroupSize};
+use crate::reports::{GroupLag, GroupStream, KafkaGroupSize};
 use crate::streams::{CURSORS, LocalStream};
 
 /// For this long a measurement is used again.
 const FRESH_FOR: Duration = Duration::from_secs(2);
-/// The longest time for finding the positions, and again for finding the ends.
+/// The longest time for finding the positions.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The longest time for asking the other servers in which streams groups have positions.
 const STREAMS_PATIENCE: Duration = Duration::from_millis(500);
@@ -71,7 +71,7 @@ impl AdminCalls<'_> {
             slowest.entry(position.key()).and_modify(|slowest| *slowest = next.min(*slowest)).or_insert(next);
         }
         histories.partitions.retain(|key, _| slowest.contains_key(key));
-        let (ranges, now) = (self.ask_leaders(&positions).await, clock.elapsed());
+        let (ranges, now) = (self.node.ask_committed(slowest.keys().copied().collect()).await, clock.elapsed());
         let is_partial = is_partial || positions.len() == POSITIONS_MAX || ranges.len() < slowest.len();
         for (key, range) in ranges {
             let Some(slowest) = slowest.get(&key) else { continue };
@@ -86,21 +86,6 @@ impl AdminCalls<'_> {
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });
         histories.measured_at = Some(now);
-    }
-
-    /// Asks each leader once. Partitions whose leader does not answer in time are left out.
-    async fn ask_leaders(self, positions: &[Position]) -> CommittedRanges {
-        let mut by_leader: BTreeMap<BrokerId, BTreeSet<_>> = BTreeMap::new();
-        for position in positions {
-            if let Some(leader) = position.stream.partition(position.partition).and_then(|it| it.leader()) {
-                by_leader.entry(leader).or_default().insert(position.key());
-            }
-        }
-        let member = &self.node.member;
-        let ask = async |(leader, partitions): (BrokerId, BTreeSet<_>)| {
-            timeout(PATIENCE, member.ask(&leader, AskCommitted(Vec::from_iter(partitions)))).await.ok()?.ok()
-        };
-        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
     /// The streams in which this server keeps positions of Liftbridge's own groups.

@@ -45,6 +45,8 @@ impl AdminCalls<'_> {
             let measured = Arc::clone(&self.node.histories.lags.lock());
             replicas.show_groups(&measured.kafka_groups);
             show_lags(&measured);
+            let loads = Arc::clone(&self.node.queues.measured.lock());
+            super::queue_metrics::show_queues(&loads);
         }
         let feature_level = replicas.member.metadata.state().feature_level();
         show_server(&*replicas.volume, feature_level);

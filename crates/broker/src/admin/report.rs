@@ -96,6 +96,7 @@ impl AdminCalls<'_> {
             .chain(storage.shortages.iter().map(ToString::to_string))
             .chain(storage.full_tables)
             .chain(storage.transaction_trouble)
+            .chain(storage.queue_trouble)
             .chain(of_archive)
             .collect()
     }

@@ -1,8 +1,9 @@
-//! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions` and
-//! `rights` add the rest.
+//! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions`,
+//! `queues` and `rights` add the rest.
 
 mod plan;
 mod positions;
+mod queues;
 mod rights;
 mod state;
 

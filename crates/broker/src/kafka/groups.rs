@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::broker::KafkaCalls;
 use crate::cluster::CATCHING_UP_PATIENCE;
-use crate::own_streams::make_own_stream;
+use crate::own_streams::NoTable;
 use crate::streams::{GROUPS_OF_KAFKA, definition_of, is_half_restored};
 
 /// How long a move looks for the coordinator. Its client asks again.
@@ -36,12 +36,11 @@ impl KafkaCalls<'_> {
     /// # Errors
     /// When the cluster cannot create it now, or a user's stream has the name.
     pub async fn make_groups_stream(self) -> Result<Arc<Stream>, KafkaGroupsError> {
-        let made = make_own_stream(self.node, definition_of(GROUPS_OF_KAFKA, self.now())).await;
-        made.inspect_err(|error| tracing::debug!(%error, "`{KAFKA_GROUPS}` was not created"))
-            .map_err(|_| KafkaGroupsError::NoCoordinator)?;
-        // Another server may have created it, and this one has not heard of that yet.
-        let is_taken = !self.broker.is_servers_stream(KAFKA_GROUPS);
-        self.groups_stream().ok_or(if is_taken { KafkaGroupsError::Taken } else { KafkaGroupsError::NoCoordinator })
+        let made = self.broker.own_streams().make_table(definition_of(GROUPS_OF_KAFKA, self.now())).await;
+        made.map_err(|error| match error {
+            NoTable::Taken => KafkaGroupsError::Taken,
+            NoTable::NotYet => KafkaGroupsError::NoCoordinator,
+        })
     }
 
     /// The partitions of the stream that this server leads.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection};
+use liftbridge_metadata_raft::{Command, CreateStream, Part, ProposeError, Rejection, Stream};
 use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply};
 use liftbridge_types::{AckPolicy, Message, PartitionId, Subject};
 use tokio::time::Instant;
@@ -47,7 +47,25 @@ pub(crate) async fn wait_for_own_stream(node: &Node, is_there: impl Fn(&Node) ->
     }
 }
 
+/// Why a table of the servers cannot be used.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NoTable {
+    /// A user's stream has its name.
+    Taken,
+    /// The cluster cannot create it now, or another server has and this one has not heard of that yet.
+    NotYet,
+}
+
 impl OwnStreamCalls<'_> {
+    /// The stream of a table. Creates it when it is first needed.
+    pub(crate) async fn make_table(self, definition: CreateStream) -> Result<Arc<Stream>, NoTable> {
+        let name = definition.name.clone();
+        let made = make_own_stream(self.node, definition).await;
+        made.inspect_err(|error| tracing::debug!(%error, "`{name}` was not created")).map_err(|_| NoTable::NotYet)?;
+        let stream = self.broker.agreed(name.as_str()).ok_or(NoTable::NotYet)?;
+        self.broker.is_servers_stream(name.as_str()).then_some(stream).ok_or(NoTable::Taken)
+    }
+
     /// Publishes a message to a stream of the servers, whichever broker leads it, and waits for the
     /// acknowledgement.
     pub(crate) async fn publish_own(

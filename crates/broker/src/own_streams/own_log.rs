@@ -109,6 +109,19 @@ impl LedLog for OwnLog {
             outcomes
         })
     }
+
+    fn append_together(&self, messages: Vec<Message>) -> BoxFuture<'_, Result<(), PublishError>> {
+        Box::pin(async move {
+            let (route, mut messages) = (self.partition.route(), messages.into_iter());
+            let Some(first) = messages.next() else { return Ok(()) };
+            let request = Publish::new(route.stream.as_str().into(), route.partition.to_wire(), first, AckPolicy::All);
+            let rest = (messages.len() > 0).then(|| messages.collect());
+            let (broker, (reply, outcome)) = (self.node.upgrade().map(Broker::of), PublishReply::one());
+            let burst = Burst::of(None, Publish { rest, is_from_server: true, ..request }, reply);
+            burst.hand_over(&broker.ok_or(PublishError::Closed)?, &self.partition, Some(self.epoch)).await;
+            outcome.await.unwrap_or(Err(PublishError::Closed)).map(drop)
+        })
+    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,10 @@ use liftbridge_groups::cursors::{
 use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChanges};
 use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
+use liftbridge_queues::{
+    AskProgress, ChangePartition, Changed, Handout, HandoutOutcome, LedProgress, QueueError, SettleTickets,
+    StoreAnswer, StoreCall, Take,
+};
 use liftbridge_transactions::{
     ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant, Producer,
     Serial, Standing, TransactionError,
@@ -189,7 +193,7 @@ macro_rules! calls {
 const MOMENT: Duration = Duration::from_millis(500);
 /// For an answer for which the other server may measure the lag of groups.
 const SURVEY: Duration = Duration::from_secs(3);
-/// For a request about a transaction. Each can be repeated, and the other server may be frozen.
+/// For a request about a transaction or a queue. Each can be repeated, and the other server may be frozen.
 const COMMITS: Duration = Duration::from_secs(5);
 
 calls! {
@@ -216,4 +220,10 @@ calls! {
     ChangeName(ChangeName) -> Result<(), TransactionError>, |_| COMMITS;
     Prepare(Prepare) -> Result<bool, TransactionError>, |_| COMMITS;
     WriteMarkers(WriteMarkers) -> Vec<Participant>, |_| COMMITS;
+    QueueStore(StoreCall) -> Result<StoreAnswer, QueueError>, |_| COMMITS;
+    Take(Take) -> Result<Vec<Handout>, QueueError>, |call| call.wait + COMMITS;
+    Settle(SettleTickets) -> Vec<HandoutOutcome>, |_| COMMITS + MOMENT;
+    QueueProgress(AskProgress) -> LedProgress, |_| SURVEY;
+    // The partition is loaded, its messages are read, and then the change is committed.
+    ChangeQueuePartition(ChangePartition) -> Result<Changed, QueueError>, |_| Duration::from_secs(20);
 }

@@ -156,6 +156,7 @@ pub(crate) async fn begin_node(
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
         memberships: Default::default(),
         group_readers: Arc::default(),
+        queues: crate::queue_state::LedQueues::new(config.queues_bytes_max),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
         histories: Histories::default(),
@@ -203,6 +204,7 @@ impl Start {
         tokio::spawn(put_out_the_silent(Arc::downgrade(&node)));
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
+        tokio::spawn(crate::queues::keep_states(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
         tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
         tokio::spawn(make_way_when_full(Arc::downgrade(&node)));

@@ -40,6 +40,8 @@ pub(crate) type BatchesClient = batches_client::BatchesClient<Transport>;
 pub(crate) type ProducersClient = producers_client::ProducersClient<Transport>;
 /// The same for the service of transactions.
 pub(crate) type TransactionsClient = transactions_client::TransactionsClient<Transport>;
+/// The same for the service of queues.
+pub(crate) type QueuesClient = liftbridge_proto::v1::queues_client::QueuesClient<Transport>;
 /// The same for the service of rules, roles, users and quotas.
 pub(crate) type AccessClient = access_client::AccessClient<Transport>;
 /// The same for the service of logins.
@@ -73,6 +75,7 @@ services!(
     BatchesClient,
     ProducersClient,
     TransactionsClient,
+    QueuesClient,
     AccessClient,
     AuthClient,
     OperationsClient,

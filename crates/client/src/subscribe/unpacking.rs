@@ -18,6 +18,12 @@ pub(crate) struct Unpacking {
     call: BatchCall,
     /// The rest of the present batch.
     records: Option<Records>,
+    envelope: Envelope,
+}
+
+/// What the messages of one partition have in common.
+#[derive(Debug)]
+pub(crate) struct Envelope {
     stream: String,
     partition: PartitionId,
     partition_subject: Bytes,
@@ -28,8 +34,8 @@ impl Unpacking {
     pub(crate) fn new(call: BatchCall, subscribe: &Subscribe) -> Result<Self, SubscribeError> {
         let subject = call.subject().cloned();
         let partition_subject = subject.ok_or(SubscribeError::Malformed { what: "batches without a subject" })?;
-        let (stream, partition) = (subscribe.stream.clone(), subscribe.partition);
-        Ok(Self { call, records: None, stream, partition, partition_subject })
+        let envelope = Envelope::new(subscribe.stream.clone(), subscribe.partition, partition_subject);
+        Ok(Self { call, records: None, envelope })
     }
 
     /// The next message. `None` at the end.
@@ -39,14 +45,20 @@ impl Unpacking {
     ) -> Poll<Result<Option<ReceivedMessage>, Interruption>> {
         loop {
             if let Some(record) = self.records.as_mut().and_then(Iterator::next) {
-                return Poll::Ready(Ok(Some(self.message(record.map_err(malformed)?))));
+                return Poll::Ready(Ok(Some(self.envelope.message(record.map_err(malformed)?))));
             }
             let Some(batch) = ready!(self.call.poll_batch(context))? else { return Poll::Ready(Ok(None)) };
             self.records = Some(batch.records());
         }
     }
+}
 
-    fn message(&self, record: Record) -> ReceivedMessage {
+impl Envelope {
+    pub(crate) fn new(stream: String, partition: PartitionId, partition_subject: Bytes) -> Self {
+        Self { stream, partition, partition_subject }
+    }
+
+    pub(crate) fn message(&self, record: Record) -> ReceivedMessage {
         let Record { offset, time, key, value, headers: stored } = record;
         let mut headers = HashMap::with_capacity(stored.len() + 2);
         let (mut subject, mut reply) = (self.partition_subject.clone(), Bytes::new());

@@ -92,7 +92,7 @@ impl Consumer {
     /// When it is removed, unless it acts before.
     pub(super) fn end(&self, rules: &GroupRules) -> Millis {
         let Profile { session_timeout_ms, rebalance_timeout_ms, .. } = self.profile;
-        let session = if self.profile.is_classic() { session_timeout_ms } else { rules.consumer_session_timeout_ms };
+        let session = if session_timeout_ms > 0 { session_timeout_ms } else { rules.consumer_session_timeout_ms };
         let rebalance_end = self.awaited_since.map_or(Millis::MAX, |since| since + i64::from(rebalance_timeout_ms));
         rebalance_end.min(self.heard_at + i64::from(session))
     }

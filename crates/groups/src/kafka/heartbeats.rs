@@ -24,6 +24,8 @@ pub struct Beat {
     pub owns: Option<BTreeSet<Partition>>,
     /// The topics that match the member's pattern now.
     pub matching: Vec<String>,
+    /// That of the group's configs. 0 = that of the server.
+    pub session_timeout_ms: i32,
 }
 
 /// The answer to a heartbeat.
@@ -70,6 +72,7 @@ impl Beat {
             client_id: self.joiner.client_id.clone(),
             host: self.joiner.host.clone(),
             rebalance_timeout_ms: rebalance_timeout_ms.unwrap_or(before.rebalance_timeout_ms),
+            session_timeout_ms: self.session_timeout_ms,
             topics: visible_topics(names.iter().chain(&self.matching), catalog),
             names: names.into_iter().collect(),
             pattern: request.subscribed_topic_regex.clone().unwrap_or(before.pattern),

@@ -13,6 +13,9 @@ pub struct GroupRules {
     pub consumer_session_timeout_ms: i32,
     /// How often those members send a heartbeat.
     pub consumer_heartbeat_interval_ms: i32,
+    /// The same two times for the members of share groups.
+    pub share_session_timeout_ms: i32,
+    pub share_heartbeat_interval_ms: i32,
     /// How long a group without members keeps its offsets.
     pub offsets_retention_ms: i64,
     /// The memory for the groups of one partition of `__kafka_groups`. One owner gets half of it at most.
@@ -29,6 +32,8 @@ impl Default for GroupRules {
             session_timeouts_ms: 6000..=1_800_000,
             consumer_session_timeout_ms: 45_000,
             consumer_heartbeat_interval_ms: 5000,
+            share_session_timeout_ms: 45_000,
+            share_heartbeat_interval_ms: 5000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             bytes_max: 128 * 1024 * 1024,
             record_bytes_max: 1024 * 1024,

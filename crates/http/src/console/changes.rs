@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::call::{Call, failed, read, unknown};
-use super::groups;
+use super::{groups, queues};
 use crate::publish::partition_of_key;
 use crate::refusal::Refusal;
 
@@ -58,6 +58,7 @@ pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Va
     match name {
         "publish" => return publish(call, body).await,
         "move" => return groups::move_group(call, read(body, REQUEST_BYTES_MAX).await?).await,
+        "replay" => return queues::replay(call, read(body, REQUEST_BYTES_MAX).await?).await,
         "create" => create(call, read(body, REQUEST_BYTES_MAX).await?).await?,
         _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
     }

@@ -195,7 +195,7 @@ pub(super) async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
     }
 }
 
-fn view(partition: u32, record: &Record) -> Value {
+pub(super) fn view(partition: u32, record: &Record) -> Value {
     let bytes = |bytes: &[u8], most: usize| {
         json!({
             "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]),

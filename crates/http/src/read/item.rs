@@ -53,7 +53,7 @@ impl ItemWriter {
         let (partition, subject) = &self.partitions[index];
         write_number(br#"{"partition":"#, partition.get().into(), json);
         match item {
-            Item::Message(record) => self.write_record(record, subject, json),
+            Item::Message(record) => write_message(record, subject, self.embeds_json, json),
             Item::Gap(Gap { from, to, reason }) => {
                 write_number(br#","from":"#, from.get(), json);
                 write_number(br#","to":"#, to.get(), json);
@@ -67,32 +67,32 @@ impl ItemWriter {
         }
         json.push(b'}');
     }
+}
 
-    fn write_record(&self, record: &Record, own_subject: &Subject, json: &mut Vec<u8>) {
-        write_number(br#","offset":"#, record.offset.get(), json);
-        write_bytes("timestamp", TimeText::from(record.time).as_bytes(), json);
-        match &record.key {
-            Some(key) => write_bytes("key", key, json),
-            None => json.extend_from_slice(br#","key":null"#),
-        }
-        if self.embeds_json && is_json(&record.value) {
-            json.extend_from_slice(br#","json":"#);
-            // In valid JSON, a line break can only be a blank between tokens.
-            json.extend(record.value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
-        } else {
-            write_bytes("value", &record.value, json);
-        }
-        // Of several headers with one name, the last one counts.
-        let mut headers: BTreeMap<&[u8], &[u8]> =
-            record.headers.iter().map(|it| (&it.name[..], &it.value[..])).collect();
-        let (subject, reply) = (headers.remove(SUBJECT_HEADER), headers.remove(REPLY_HEADER));
-        write_headers("headers", headers.iter().filter(|(_, value)| is_utf8(value)), json);
-        if !headers.values().all(|value| is_utf8(value)) {
-            write_headers("headers_base64", headers.iter().filter(|(_, value)| !is_utf8(value)), json);
-        }
-        write_bytes("subject", subject.unwrap_or(own_subject.as_str().as_bytes()), json);
-        reply.filter(|reply| !reply.is_empty()).inspect(|reply| write_bytes("reply_subject", reply, json));
+/// Writes the members of a message that follow its partition.
+pub(crate) fn write_message(record: &Record, own_subject: &Subject, embeds_json: bool, json: &mut Vec<u8>) {
+    write_number(br#","offset":"#, record.offset.get(), json);
+    write_bytes("timestamp", TimeText::from(record.time).as_bytes(), json);
+    match &record.key {
+        Some(key) => write_bytes("key", key, json),
+        None => json.extend_from_slice(br#","key":null"#),
     }
+    if embeds_json && is_json(&record.value) {
+        json.extend_from_slice(br#","json":"#);
+        // In valid JSON, a line break can only be a blank between tokens.
+        json.extend(record.value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
+    } else {
+        write_bytes("value", &record.value, json);
+    }
+    // Of several headers with one name, the last one counts.
+    let mut headers: BTreeMap<&[u8], &[u8]> = record.headers.iter().map(|it| (&it.name[..], &it.value[..])).collect();
+    let (subject, reply) = (headers.remove(SUBJECT_HEADER), headers.remove(REPLY_HEADER));
+    write_headers("headers", headers.iter().filter(|(_, value)| is_utf8(value)), json);
+    if !headers.values().all(|value| is_utf8(value)) {
+        write_headers("headers_base64", headers.iter().filter(|(_, value)| !is_utf8(value)), json);
+    }
+    write_bytes("subject", subject.unwrap_or(own_subject.as_str().as_bytes()), json);
+    reply.filter(|reply| !reply.is_empty()).inspect(|reply| write_bytes("reply_subject", reply, json));
 }
 
 fn write_number(before: &[u8], number: u64, json: &mut Vec<u8>) {

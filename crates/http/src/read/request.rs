@@ -8,7 +8,7 @@ use liftbridge_broker::{Isolation, StartPosition};
 use liftbridge_types::parse_time;
 
 use super::position::Position;
-use crate::context::stream_of;
+use crate::context::name_in;
 use crate::login::Asker;
 use crate::parameters::{Known, Parameters, header_text};
 use crate::refusal::Refusal;
@@ -113,7 +113,7 @@ impl ReadRequest {
             if matches!(way, Way::Page | Way::Export) { StartPosition::Earliest } else { StartPosition::NewOnly };
         let mut request = Self {
             asker: Asker::of(head),
-            stream: stream_of(head),
+            stream: name_in(head),
             partition: parameters.partition()?,
             start: resumed.or(from).unwrap_or(Start::At(usual)),
             isolation: isolation(&mut parameters)?,

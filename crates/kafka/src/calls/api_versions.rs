@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use liftbridge_broker::TRANSACTIONS_LEVEL;
+use liftbridge_broker::{QUEUES_LEVEL, TRANSACTIONS_LEVEL};
 use liftbridge_kafka_codec::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, Request, Response, SupportedFeatureKey,
 };
@@ -12,8 +12,9 @@ use super::PRODUCE;
 use crate::offer::Offer;
 use crate::session::Session;
 
-/// By this feature, Java's client and franz-go choose the second generation of transactions.
-const TRANSACTION_FEATURE: &str = "transaction.version";
+/// Features that are at their version 2 from a feature level on. By the first one, Java's client and franz-go choose the
+/// second generation of transactions.
+const FEATURES: [(&str, u32); 2] = [("transaction.version", TRANSACTIONS_LEVEL), ("share.version", QUEUES_LEVEL)];
 /// Older clients fail on a feature whose lowest version is 0.
 const SUPPORTED_FEATURES_VERSION: i16 = 4;
 
@@ -47,12 +48,13 @@ fn listed(offer: Offer, version: i16) -> Response {
     if offer.level < TRANSACTIONS_LEVEL {
         return response;
     }
-    let name = TRANSACTION_FEATURE.to_owned();
-    let supported = SupportedFeatureKey { name: name.clone(), min_version: 0, max_version: 2 };
+    let names = || FEATURES.iter().filter(|(_, level)| offer.level >= *level).map(|(name, _)| (*name).to_owned());
+    let supported = names().map(|name| SupportedFeatureKey { name, min_version: 0, max_version: 2 });
+    let finalized = names().map(|name| FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 });
     Response {
-        supported_features: (version >= SUPPORTED_FEATURES_VERSION).then(|| vec![supported]),
+        supported_features: (version >= SUPPORTED_FEATURES_VERSION).then(|| supported.collect()),
         finalized_features_epoch: Some(offer.level.into()),
-        finalized_features: Some(vec![FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 }]),
+        finalized_features: Some(finalized.collect()),
         ..response
     }
 }

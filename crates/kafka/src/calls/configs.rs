@@ -13,12 +13,14 @@ use liftbridge_types::SettingOverrides;
 
 use super::distinct;
 use crate::failure::Failure;
+use crate::group_configs;
 use crate::session::Client;
 use crate::topic_configs::{self, DEFAULT_SOURCE, Described, OwnConfigs, TOPIC_SOURCE, ValueType};
 
 // The types of resources. The others exist, and have no configs here.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 /// The source of a value that is in a broker's configuration file.
 const STATIC_BROKER_SOURCE: i8 = 4;
 // The operations of `IncrementalAlterConfigs`.
@@ -39,6 +41,7 @@ pub(super) async fn describe(
             BROKER if !resource_name.is_empty() => {
                 client.ask_for(Need::on_cluster(Action::ClusterStatus)).map(|_| of_broker(client, &resource_name))
             }
+            GROUP => group_configs::describe(client, &resource_name),
             _ => Ok(Vec::new()),
         };
         let (error_code, error_message) = Failure::fields(&found);
@@ -116,11 +119,19 @@ pub(super) async fn replace(
 ) -> alter_configs::Response {
     let mut responses = Vec::new();
     for alter_configs::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
-        let replacing = change(client, (resource_type, &resource_name), request.validate_only, |own| {
+        let replace = |own: &mut OwnConfigs| {
             own.clear();
             configs.iter().try_for_each(|config| own.set(&config.name, config.value.as_deref()))
-        });
-        let (error_code, error_message) = Failure::fields(&replacing.await);
+        };
+        let replaced = match resource_type {
+            GROUP => {
+                let set = configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
+                let changes = Vec::from_iter(group_configs::names().map(|name| (name, None)).chain(set));
+                group_configs::change(client, &resource_name, &changes, request.validate_only).await
+            }
+            _ => change(client, (resource_type, &resource_name), request.validate_only, replace).await,
+        };
+        let (error_code, error_message) = Failure::fields(&replaced);
         responses.push(alter_configs::AlterConfigsResourceResponse {
             error_code,
             error_message,
@@ -150,9 +161,18 @@ pub(super) async fn alter(
             })
         };
         // Kafka's tool deletes the throttles of all brokers after a reassignment. None has any.
-        let altered = match resource_type == BROKER && configs.iter().all(|it| it.config_operation == DELETE) {
-            true => Ok(()),
-            false => change(client, (resource_type, &resource_name), request.validate_only, apply).await,
+        let altered = match resource_type {
+            BROKER if configs.iter().all(|it| it.config_operation == DELETE) => Ok(()),
+            GROUP if configs.iter().any(|it| ![SET, DELETE].contains(&it.config_operation)) => {
+                Err(Failure::new(ErrorCode::INVALID_CONFIG, "the configs of a group can only be set or deleted"))
+            }
+            GROUP => {
+                let changes = configs
+                    .iter()
+                    .map(|it| (it.name.as_str(), it.value.as_deref().filter(|_| it.config_operation == SET)));
+                group_configs::change(client, &resource_name, &Vec::from_iter(changes), request.validate_only).await
+            }
+            _ => change(client, (resource_type, &resource_name), request.validate_only, apply).await,
         };
         let (error_code, error_message) = Failure::fields(&altered);
         responses.push(incremental_alter_configs::AlterConfigsResourceResponse {
@@ -174,7 +194,7 @@ async fn change(
     if resource_type != TOPIC {
         return Err(Failure::new(
             ErrorCode::INVALID_REQUEST,
-            "only topics can be changed here: servers read their configuration file",
+            "only topics and groups can be changed here: servers read their configuration file",
         ));
     }
     client
@@ -202,7 +222,9 @@ pub(super) async fn list_resources(
     let topics =
         client.listed_topics().unwrap_or_default().into_iter().map(|stream| (TOPIC, stream.name.as_str().to_owned()));
     let brokers = client.nodes().all.into_iter().map(|node| (BROKER, node.number.to_string()));
-    let wanted = topics.chain(brokers).filter(|(kind, _)| is_wanted(*kind));
+    let queues = client.caller.list_queues(client.broker()).unwrap_or_default().into_iter();
+    let groups = queues.filter(|queue| !queue.texts().is_empty()).map(|queue| (GROUP, queue.name.to_string()));
+    let wanted = topics.chain(brokers).chain(groups).filter(|(kind, _)| is_wanted(*kind));
     let config_resources =
         wanted.map(|(resource_type, resource_name)| ConfigResource { resource_name, resource_type }).collect();
     list_config_resources::Response { config_resources, ..Default::default() }

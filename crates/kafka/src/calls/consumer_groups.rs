@@ -13,6 +13,7 @@ use super::acl_mapping::authorized_operations;
 use super::distinct;
 use super::group_members::{admit_member, admit_question, joiner};
 use crate::failure::Failure;
+use crate::group_configs;
 use crate::session::Client;
 use crate::topics::{name_pattern, topic_name};
 
@@ -30,7 +31,11 @@ impl Catalog for Client {
 
 pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, named: (String, String)) -> Response {
     let owns = request.topic_partitions.as_deref().map(|topics| reported_partitions(client, topics));
-    let beat = Beat { request, joiner: joiner(client, version, named), owns, matching: Vec::new() };
+    let queue = client.broker().queues().known(&request.group_id);
+    let times = group_configs::CONSUMER_TIMES.of(queue.as_deref(), &client.context.config.groups);
+    // Without one of its own, a member follows the setting of whichever server coordinates it.
+    let session_timeout_ms = times.own_session_ms.unwrap_or(0);
+    let beat = Beat { request, joiner: joiner(client, version, named), owns, matching: Vec::new(), session_timeout_ms };
     let Heard { member_id, epoch, assigned } = match hear(client, beat).await {
         Ok(heard) => heard,
         Err(failure) => {
@@ -42,7 +47,7 @@ pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, n
     Response {
         member_id: Some(member_id),
         member_epoch: epoch,
-        heartbeat_interval_ms: client.context.config.groups.consumer_heartbeat_interval_ms,
+        heartbeat_interval_ms: times.heartbeat_ms,
         assignment: assigned.as_ref().map(assignment),
         ..Response::default()
     }
@@ -51,6 +56,9 @@ pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, n
 async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
     let Request { group_id, member_id, subscribed_topic_names, subscribed_topic_regex, .. } = &beat.request;
     admit_member(client, group_id)?;
+    if client.broker().queues().known(group_id).is_some_and(|queue| queue.is_share_group) {
+        return Err(Failure::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} is not a consumer group.")));
+    }
     if let Some(rule) = beat.broken_rule() {
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, rule));
     }

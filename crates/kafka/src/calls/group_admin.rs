@@ -1,5 +1,7 @@
 //! `DescribeGroups`, `ListGroups` and `DeleteGroups`.
 
+use std::collections::BTreeSet;
+
 use liftbridge_auth::{Action, Resource};
 use liftbridge_gate::Need;
 use liftbridge_groups::kafka::{Group, Groups, Phase};
@@ -9,8 +11,8 @@ use liftbridge_kafka_codec::messages::describe_groups::{self, DescribedGroup, De
 use liftbridge_kafka_codec::messages::list_groups::{self, ListedGroup};
 
 use super::acl_mapping::authorized_operations;
-use super::distinct;
 use super::group_members::admit_question;
+use super::{distinct, share_admin, share_members};
 use crate::session::Client;
 
 /// The types of groups. The second one has its own requests.
@@ -84,7 +86,14 @@ pub(super) async fn list(client: &Client, request: list_groups::Request, _versio
             });
         }
     });
-    match listing.await {
+    let listed = listing.await;
+    if passes(&request.types_filter, share_members::GROUP_TYPE) {
+        let others = BTreeSet::from_iter(groups.iter().map(|group| group.group_id.clone()));
+        let wanted =
+            |it: &ListedGroup| passes(&request.states_filter, &it.group_state) && !others.contains(&it.group_id);
+        groups.extend(share_members::listed(client).filter(wanted));
+    }
+    match listed {
         Ok(()) => list_groups::Response { groups, ..Default::default() },
         Err(error_code) => list_groups::Response { error_code, ..Default::default() },
     }
@@ -95,7 +104,10 @@ pub(super) async fn delete(client: &Client, request: delete_groups::Request, _ve
     for group_id in distinct(request.groups_names, String::clone) {
         let deleting = async {
             client.ask(Action::LeaveConsumerGroup, &group_id)?;
-            client.context.with_groups(&group_id, |groups| groups.delete(&group_id)).await?
+            match client.context.with_groups(&group_id, |groups| groups.delete(&group_id)).await? {
+                Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(share_admin::delete_group(client, &group_id).await?),
+                deleted => deleted,
+            }
         };
         let error_code = ErrorCode::of(&deleting.await);
         results.push(DeletableGroupResult { group_id, error_code, error_message: None });

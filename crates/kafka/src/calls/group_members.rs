@@ -89,6 +89,9 @@ pub(super) async fn join(
     let joiner = joiner(client, version, named);
     let joining = async {
         admit_member(client, &request.group_id)?;
+        if client.broker().queues().known(&request.group_id).is_some_and(|queue| queue.is_share_group) {
+            return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+        }
         client
             .context
             .deferred(&request.group_id, |groups, ticket| groups.join(&request, &joiner, client, ticket))

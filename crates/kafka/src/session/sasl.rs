@@ -88,7 +88,9 @@ impl Session {
             },
         };
         let mut client = self.client_of(self.visitor.counted_caller_for(login, Some(&self.client_id))?);
-        client.sequences = self.client.take().map(|before| before.sequences).unwrap_or_default();
+        if let Some(before) = self.client.take() {
+            (client.sequences, client.number) = (before.sequences, before.number);
+        }
         self.client = Some(client);
         Ok(last.into())
     }

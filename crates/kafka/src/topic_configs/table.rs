@@ -174,6 +174,7 @@ pub(super) const CONFIGS: &[Config] = &[
     config("follower.replication.throttled.replicas", Values::Throttled, ""),
     config("index.interval.bytes", Values::Int(0), "4096"),
     config("leader.replication.throttled.replicas", Values::Throttled, ""),
+    config("errors.deadletterqueue.group.enable", Values::Flag, "false"),
     config("message.downconversion.enable", Values::Flag, "true"),
     config("message.format.version", Values::Release, "3.0-IV1"),
     config("preallocate", Values::Flag, "false"),

@@ -9,7 +9,7 @@ use liftbridge_commitlog::{Record, kafka_offset};
 use liftbridge_partition::{
     GoOn, Isolation, PublishError, RunState, StartPosition, StopPosition, SubscribeError, SubscriptionEnd,
 };
-use liftbridge_types::{Message, Offset};
+use liftbridge_types::{ATOMIC_BYTES_MAX, ATOMIC_MESSAGES_MAX, Message, Offset};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
@@ -142,6 +142,9 @@ impl<M: Machine> Shard<M> {
 
     /// Waits for every outcome, even after a refusal: no machine may be loaded while records are on their way.
     async fn write(&self, records: Vec<Message>) -> Result<(), KeeperError> {
+        if M::NEEDS_ORDER {
+            return self.write_in_order(records).await;
+        }
         let (mut failure, mut has_stored) = (None::<PublishError>, false);
         for outcome in self.log.append(records).await {
             match outcome.await.unwrap_or(Err(PublishError::Closed)) {
@@ -156,6 +159,26 @@ impl<M: Machine> Shard<M> {
             Some(refusal) if has_stored && !refusal.may_be_stored() => Err(KeeperError::Late),
             Some(refusal) => Err(KeeperError::Write(refusal)),
         }
+    }
+
+    /// Nearly every write fits into one atomic batch. Each further one waits for the commit of the one before.
+    async fn write_in_order(&self, records: Vec<Message>) -> Result<(), KeeperError> {
+        let (mut records, mut has_stored) = (records.into_iter().peekable(), false);
+        while let Some(first) = records.next() {
+            let (mut bytes, mut batch) = (first.payload_bytes(), vec![first]);
+            while batch.len() < ATOMIC_MESSAGES_MAX
+                && let Some(record) = records.next_if(|record| bytes + record.payload_bytes() <= ATOMIC_BYTES_MAX)
+            {
+                bytes += record.payload_bytes();
+                batch.push(record);
+            }
+            match self.log.append_together(batch).await {
+                Ok(()) => has_stored = true,
+                Err(_) if has_stored => return Err(KeeperError::Late),
+                Err(refusal) => return Err(KeeperError::Write(refusal)),
+            }
+        }
+        Ok(())
     }
 
     /// Gives the machine the records that were committed from `start` on. Returns their end.
@@ -192,7 +215,7 @@ impl<M: Machine> Shard<M> {
                     {
                         error!(%lost, "a table goes on without these records: their keys may return to earlier values");
                         // Without another replica they are lost for good, and requests for their keys have to go on.
-                        if replica.is_replicated() {
+                        if replica.is_replicated() || M::NEEDS_ALL_RECORDS {
                             take(Found::Damage(next));
                         }
                         break next;

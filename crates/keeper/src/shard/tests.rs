@@ -83,6 +83,10 @@ impl LedLog for HeldLog {
         };
         Box::pin(std::future::ready(messages.into_iter().map(hold).collect()))
     }
+
+    fn append_together(&self, _: Vec<Message>) -> BoxFuture<'_, Result<(), PublishError>> {
+        Box::pin(async { self.append(vec![Message::default()]).await.remove(0).await.unwrap().map(drop) })
+    }
 }
 
 struct Kept {

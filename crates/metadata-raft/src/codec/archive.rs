@@ -173,6 +173,7 @@ impl Catalogue {
             writers: self.writers.iter().map(writer).collect(),
             access: (self.access.revision > 0).then(|| self.access.to_wire()),
             cursors: self.cursors.iter().cloned().map(cursor).collect(),
+            queues: self.queues.iter().map(|queue| super::queues::encode(queue)).collect(),
         };
         message.encode_to_vec()
     }
@@ -211,6 +212,11 @@ impl Catalogue {
             locations: wire.locations.into_iter().map(decode_location).collect(),
             writers: wire.writers.into_iter().map(writer).collect(),
             access: wire.access.map(AccessState::from_wire).transpose()?.unwrap_or_default(),
+            queues: wire
+                .queues
+                .into_iter()
+                .map(|wire| super::queues::decode(wire).map(Into::into))
+                .collect::<Result<_, _>>()?,
             cursors: wire.cursors.into_iter().map(cursor).collect(),
         })
     }

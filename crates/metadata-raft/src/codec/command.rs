@@ -19,7 +19,7 @@ use prost::Message;
 
 use super::{
     DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, partition_id, port, producers,
-    raft_id,
+    queues, raft_id,
 };
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
@@ -95,6 +95,8 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::OpenProducer(command) => Wire::OpenProducer(producers::encode_open(&command)),
         Command::AddPartitions(command) => Wire::AddPartitions(encode_growth(&command)),
         Command::AdvertiseKafka(command) => Wire::AdvertiseKafka(encode_advertisement(&command)),
+        Command::PutQueue(queue) => Wire::PutQueue(queues::encode(&queue)),
+        Command::RemoveQueue(id) => Wire::RemoveQueue(id),
         Command::FinalizeUpgrade(command) => Wire::FinalizeUpgrade(operations::encode_finalize(&command)),
         Command::SetMaintenance(command) => Wire::SetMaintenance(operations::encode_maintenance(&command)),
         Command::AnnounceStop(life) => Wire::AnnounceStop(encode_life(&life)),
@@ -164,6 +166,8 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
         Wire::OpenProducer(wire) => Command::OpenProducer(producers::decode_open(wire)?),
         Wire::AddPartitions(wire) => Command::AddPartitions(decode_growth(&wire)?),
         Wire::AdvertiseKafka(wire) => Command::AdvertiseKafka(decode_advertisement(wire)?),
+        Wire::PutQueue(wire) => Command::PutQueue(Box::new(queues::decode(wire)?)),
+        Wire::RemoveQueue(id) => Command::RemoveQueue(id),
         Wire::FinalizeUpgrade(wire) => Command::FinalizeUpgrade(operations::decode_finalize(&wire)?),
         Wire::SetMaintenance(wire) => Command::SetMaintenance(operations::decode_maintenance(&wire)?),
         Wire::AnnounceStop(wire) => Command::AnnounceStop(decode_life(&wire)?),

@@ -48,6 +48,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
         Rejection::ProducerOfAnother { owner } => Wire::ProducerOfAnother(owner),
         Rejection::ProducerNamesShare { held } => Wire::ProducerNamesShare(held),
         Rejection::TooManyProducerNames { limit } => Wire::TooManyProducerNames(limit),
+        Rejection::TooManyQueues => Wire::TooManyQueues(NOTHING),
         Rejection::Access(rejection) => Wire::Access(rejection.to_wire()),
     };
     v1::MetadataRejection { reason: Some(reason) }.encode_to_vec()
@@ -88,6 +89,7 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
         Wire::ProducerOfAnother(owner) => Rejection::ProducerOfAnother { owner },
         Wire::ProducerNamesShare(held) => Rejection::ProducerNamesShare { held },
         Wire::TooManyProducerNames(limit) => Rejection::TooManyProducerNames { limit },
+        Wire::TooManyQueues(_) => Rejection::TooManyQueues,
         Wire::Access(wire) => Rejection::Access(AccessRejection::from_wire(wire)?),
     })
 }

@@ -21,7 +21,9 @@ use prost::Message;
 use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
-use super::{DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, port, producers, raft_id};
+use super::{
+    DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, port, producers, queues, raft_id,
+};
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
 use crate::digest::Digest;
@@ -93,6 +95,7 @@ pub(crate) fn encode_snapshot(
             access: (state.access.revision > 0).then(|| state.access.to_wire()),
             producers: producers::encode(state.producers()),
             archive: archive::encode_state(state.archive()),
+            queues: state.queues().iter().map(|queue| queues::encode(queue)).collect(),
         }),
     };
     message.encode_to_vec()
@@ -146,6 +149,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             access: Arc::new(state.access.map(AccessState::from_wire).transpose()?.unwrap_or_default()),
             producers: Arc::new(producers::decode(state.producers)?),
             archive: archive::decode_state(state.archive.unwrap_or_default())?,
+            queues: queues::decode_all(state.queues)?,
         }
         .with_loads_counted(),
     })

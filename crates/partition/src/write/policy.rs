@@ -124,6 +124,7 @@ impl StreamPolicy {
     pub(super) fn check_publish(&self, request: &Publish, payload_bytes: usize) -> Result<(), PublishError> {
         check_stamp(request.stamp, request.ack_policy)?;
         match &request.rest {
+            _ if request.is_from_server => request.messages().try_for_each(check_headers),
             None => self.check_message(&request.message),
             Some(_) if payload_bytes > ATOMIC_BYTES_MAX => {
                 Err(PublishError::TooLarge { bytes: payload_bytes, limit: ATOMIC_BYTES_MAX })
@@ -134,14 +135,7 @@ impl StreamPolicy {
 
     pub(super) fn check_message(&self, message: &Message) -> Result<(), PublishError> {
         self.content.check(message.into())?;
-        // The log checks these headers for a batch, and Kafka's records do not use them.
-        let headers = message.headers.len();
-        if headers > HEADER_COUNT_MAX {
-            return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
-        }
-        time_to_live(message.header_pairs())?;
-        message_id(message.header_pairs())?;
-        Ok(())
+        check_headers(message)
     }
 
     /// Checks a batch that a client has encoded in the log's own format.
@@ -168,6 +162,17 @@ impl StreamPolicy {
         let expected_offset = Some(batch.header().base_offset);
         Ok(CheckedBatch { encoded: EncodedBatch::copy_of(batch.bytes())?, writer: Writer::Inflow, expected_offset })
     }
+}
+
+/// The log checks these headers for a batch, and Kafka's records do not use them.
+fn check_headers(message: &Message) -> Result<(), PublishError> {
+    let headers = message.headers.len();
+    if headers > HEADER_COUNT_MAX {
+        return Err(PublishError::TooManyHeaders { headers, limit: HEADER_COUNT_MAX });
+    }
+    time_to_live(message.header_pairs())?;
+    message_id(message.header_pairs())?;
+    Ok(())
 }
 
 pub(super) fn check_stamp(stamp: Option<Stamp>, ack_policy: AckPolicy) -> Result<(), PublishError> {

@@ -49,6 +49,7 @@ pub(crate) fn publish(wire: v1::ForwardedPublish) -> Publish {
         is_transactional: false,
         rest: (!wire.rest.is_empty()).then(|| wire.rest.into_iter().map(further_message).collect()),
         forwarded_to: wire.leader_epoch.map(LeaderEpoch::new),
+        is_from_server: wire.is_from_server,
     }
 }
 
@@ -94,6 +95,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         owner,
         rest,
         forwarded_to,
+        is_from_server,
     } = publish;
     let ack_policy = match ack_policy {
         AckPolicy::Leader => v1::ForwardedAckPolicy::Leader,
@@ -114,6 +116,7 @@ pub(crate) fn forwarded(publish: Publish, correlation: u64) -> v1::ForwardedPubl
         stamp: stamp.map(|stamp| wire_stamp(stamp, owner.as_ref())),
         rest: rest.iter().flat_map(|rest| rest.iter().cloned()).map(wire_message).collect(),
         leader_epoch: forwarded_to.map(LeaderEpoch::get),
+        is_from_server,
         value: message.value,
     }
 }
@@ -359,9 +362,13 @@ mod tests {
                         owner: key.as_ref().map(|_| Owner::user("ada")),
                         rest: key.clone().map(|value| [Message { value, ..Message::default() }].into()),
                         forwarded_to: key.as_ref().map(|_| LeaderEpoch::new(4)),
+                        is_from_server: key.is_some(),
                     };
                     let arrived = publish(forwarded(sent.clone(), 7));
-                    assert_eq!(arrived.forwarded_to, sent.forwarded_to);
+                    assert_eq!(
+                        (arrived.forwarded_to, arrived.is_from_server),
+                        (sent.forwarded_to, sent.is_from_server)
+                    );
                     assert_eq!((arrived.stamp, arrived.owner, arrived.rest), (sent.stamp, sent.owner, sent.rest));
                     assert_eq!((arrived.stream, arrived.partition), (sent.stream, sent.partition));
                     assert_eq!((arrived.message, arrived.ack_policy), (sent.message, sent.ack_policy));

@@ -51,6 +51,8 @@ impl<T> Call<T> {
             "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
             // Other users' readers wait for it.
             "EndTransaction" => return Ok(call),
+            // The locks of its messages would end meanwhile.
+            "Settle" => return Ok(call),
             "Publish" | "PublishToSubject" | "PublishBatch" => patience_of_publish(deadline),
             _ => Some(patience_of_call(deadline)),
         };

@@ -11,6 +11,7 @@ use tonic::body::Body;
 
 use super::field_count::Fields;
 use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH};
+use super::queues::WORK_PATH;
 use super::read::READ_PATH;
 use super::request_body::{Count, CountedBody, Keeps};
 use super::status;
@@ -24,6 +25,8 @@ enum Shape {
     Publishing,
     /// Messages leave for as long as the client wants. Once it runs, it counts in the limit of subscriptions.
     Subscription,
+    /// Both: a member of a queue.
+    Working,
 }
 
 impl Shape {
@@ -31,6 +34,7 @@ impl Shape {
         match path {
             PUBLISH_ASYNC_PATH | APPEND_PATH => Self::Publishing,
             "/proto.API/Subscribe" | READ_PATH => Self::Subscription,
+            WORK_PATH => Self::Working,
             _ => Self::Short,
         }
     }
@@ -66,13 +70,14 @@ impl ConnectionMemory {
         }
         let keeps = match shape {
             Shape::Short | Shape::Subscription => Keeps::All(Fields::of(&request)),
+            Shape::Working => Keeps::Unfinished { may_wait: false },
             // The Go client has one such call, and does not recover from its end.
             Shape::Publishing => Keeps::Unfinished { may_wait: Arc::strong_count(&self.publishers) == 1 },
         };
         let when_full = match shape {
             Shape::Short => WhenFull::End(trailers),
             // With a turn of its own, its acks never wait for a subscription that is not read.
-            Shape::Publishing => WhenFull::Wait(Turn::default()),
+            Shape::Publishing | Shape::Working => WhenFull::Wait(Turn::default()),
             Shape::Subscription => WhenFull::Wait(self.turn.clone()),
         };
         let memory = CallMemory {
@@ -96,7 +101,7 @@ impl CallMemory {
     pub(super) fn answer(self, visitor: &Visitor, response: Response<Body>) -> Response<Body> {
         let claim = match self.shape {
             Shape::Short | Shape::Publishing => self.claim.lock().another(),
-            Shape::Subscription => visitor.claim_for_deliveries(),
+            Shape::Subscription | Shape::Working => visitor.claim_for_deliveries(),
         };
         let when_full = self.when_full.clone();
         let held = (self.shape != Shape::Subscription).then_some(self);

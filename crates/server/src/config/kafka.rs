@@ -11,7 +11,7 @@ use super::settings::Settings;
 
 const PORT_DEFAULT: u16 = 9092;
 const OFFSETS_RETENTION_MIN: Duration = Duration::from_mins(1);
-/// The shortest session and heartbeat interval of members with `group.protocol=consumer`.
+/// The shortest session and heartbeat interval of members with `group.protocol=consumer`, and of share groups.
 const SESSION_MIN_MS: i32 = 1000;
 const HEARTBEAT_MIN_MS: i32 = 50;
 
@@ -68,6 +68,8 @@ impl Kafka {
         let session_min = millis(settings.duration("kafka.groups.session.timeout.min")).max(1);
         let session = millis(settings.duration("kafka.groups.consumer.session.timeout")).max(SESSION_MIN_MS);
         let heartbeat = millis(settings.duration("kafka.groups.consumer.heartbeat.interval"));
+        let share_session = millis(settings.duration("kafka.groups.share.session.timeout")).max(SESSION_MIN_MS);
+        let share_heartbeat = millis(settings.duration("kafka.groups.share.heartbeat.interval"));
         let retention = settings.duration("kafka.groups.offsets.retention").max(OFFSETS_RETENTION_MIN);
         let config = KafkaConfig {
             listeners,
@@ -83,6 +85,8 @@ impl Kafka {
                 session_timeouts_ms: session_min..=session_min.max(*usual.session_timeouts_ms.end()),
                 consumer_session_timeout_ms: session,
                 consumer_heartbeat_interval_ms: heartbeat.clamp(HEARTBEAT_MIN_MS, session / 2),
+                share_session_timeout_ms: share_session,
+                share_heartbeat_interval_ms: share_heartbeat.clamp(HEARTBEAT_MIN_MS, share_session / 2),
                 offsets_retention_ms: retention.as_millis().try_into().unwrap_or(i64::MAX),
                 ..usual
             },

@@ -16,10 +16,10 @@ use super::plan::{Plan, Planned};
 use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
-use crate::streams::CURSORS;
+use crate::streams::{CURSORS, QUEUES};
 
 /// The internal streams whose state a restore brings back.
-const TABLES: [&str; 2] = [CURSORS.name, KAFKA_GROUPS];
+const TABLES: [&str; 3] = [CURSORS.name, KAFKA_GROUPS, QUEUES.name];
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
 /// How long a restore looks for the coordinator of Kafka's groups.
@@ -34,6 +34,7 @@ pub(super) struct Positions {
     /// Each with the id of its stream, if it has one.
     cursors: Vec<(CataloguedCursor, Option<StreamId>)>,
     kafka: Table,
+    queues: liftbridge_queues::Store,
 }
 
 /// A partition that was just restored.
@@ -46,13 +47,14 @@ struct RestoredPartition {
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
-    let [cursors, kafka] = TABLES;
+    let [cursors, kafka, queues] = TABLES;
     let stored = read_table(plan, cursors).await?.into_iter().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
     });
     let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
-    Ok(Positions { cursors: stored.chain(imported).collect(), kafka: read_table(plan, kafka).await? })
+    let (kafka, queues) = (read_table(plan, kafka).await?, super::queues::states_in(read_table(plan, queues).await?));
+    Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues })
 }
 
 async fn read_table(plan: &Plan, name: &str) -> Result<Table, ArchiveCallError> {
@@ -84,7 +86,7 @@ impl Positions {
         plan: &Plan,
         ids: &[StreamId],
     ) -> Result<Vec<String>, ArchiveCallError> {
-        let streams: BTreeMap<&str, (&Planned, StreamId)> =
+        let streams: super::queues::Restored<'_> =
             plan.streams.iter().zip(ids).map(|(planned, id)| (planned.old_name.as_str(), (planned, *id))).collect();
         let find = |name: &str, old_id: Option<StreamId>, partition: i32| {
             let (Planned { stream, .. }, id) =
@@ -117,6 +119,7 @@ impl Positions {
         });
         let restored = Vec::from_iter(restored);
         notes.extend(store_for_kafka(&broker, restored).await?);
+        notes.extend(broker.queues().restore(plan, &streams, &self.queues).await.map_err(|error| unfinished(&error))?);
         Ok(notes)
     }
 }
@@ -162,7 +165,7 @@ async fn store_for_kafka(broker: &Broker, offsets: Vec<KafkaOffsetChange>) -> Re
 
 fn unfinished(reason: &dyn Display) -> ArchiveCallError {
     ArchiveCallError::Refused(format!(
-        "the restore has stopped at the positions of groups: {reason}. Repeat the command"
+        "the restore has stopped at the positions of groups and queues: {reason}. Repeat the command"
     ))
 }
 

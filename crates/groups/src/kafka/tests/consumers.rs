@@ -15,7 +15,13 @@ pub(super) fn full(id: &str, member_epoch: i32, owns: &[i32]) -> Beat {
         ..Request::default()
     };
     let owns = Some(owns.iter().map(|&number| Partition { stream_id: 0, number }).collect());
-    Beat { request, joiner: Joiner { version: 1, ..Joiner::default() }, owns, matching: Vec::new() }
+    Beat {
+        request,
+        joiner: Joiner { version: 1, ..Joiner::default() },
+        owns,
+        matching: Vec::new(),
+        session_timeout_ms: 0,
+    }
 }
 
 impl Groups {

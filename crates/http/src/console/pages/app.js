@@ -7,12 +7,13 @@ import { address, dialog, element, field, fill, form, note, submit, table } from
 import { group, groups } from "./groups.js";
 import { overview } from "./overview.js";
 import { publish } from "./publish.js";
+import { queue } from "./queues.js";
 import { stream } from "./stream.js";
 import { streams } from "./streams.js";
 
-const PAGES = new Map(Object.entries({ overview, streams, stream, groups, group, cluster, access, publish }));
+const PAGES = new Map(Object.entries({ overview, streams, stream, groups, group, queue, cluster, access, publish }));
 /** The list that a page belongs to. */
-const PARENTS = { stream: "streams", group: "groups" };
+const PARENTS = { stream: "streams", group: "groups", queue: "groups" };
 const REFRESH_MILLISECONDS = 5000;
 const RENEWAL_MILLISECONDS = 30_000;
 const FOCUSABLE = "a, button, [tabindex]";

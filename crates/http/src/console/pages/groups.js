@@ -17,6 +17,7 @@ import {
   submit,
   table,
 } from "./dom.js";
+import { queues } from "./queues.js";
 import { count, duration } from "./text.js";
 
 /** @type {import("./dom.js").Column[]} */
@@ -58,7 +59,7 @@ const MOVES = [
 /** @param {import("./app.js").Visit} visit */
 export function groups(visit) {
   const draw = async () => paged(visit, "Groups", GROUPS, await get("groups", visit.parameters), "No groups.");
-  return [element("h1", {}, "Groups"), finder(visit, "Find a group"), visit.refreshing(draw)];
+  return [element("h1", {}, "Groups"), finder(visit, "Find a group"), visit.refreshing(draw), queues(visit)];
 }
 
 /** @param {import("./app.js").Visit} visit */

@@ -114,6 +114,7 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
             .chain(troubles.clock_trouble)
             .chain(troubles.full_tables)
             .chain(troubles.transaction_trouble)
+            .chain(troubles.queue_trouble)
             .collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),

@@ -94,6 +94,12 @@ pub(super) const KEYS: &[Key] = &[
          other servers forward have a limit of the same size.",
     ),
     works(
+        "limits.queues.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "64MiB",
+        "Most memory for the states of queues. An open message counts 256 bytes. At the limit no new message is given.",
+    ),
+    works(
         "limits.http.bytes",
         Kind::Size(32 * MIB, i64::MAX),
         "128MiB",

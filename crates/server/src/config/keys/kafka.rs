@@ -64,6 +64,18 @@ pub(super) const KEYS: &[Key] = &[
         "How often such a member sends a heartbeat: at least 50ms, and at most half of the session.",
     ),
     works(
+        "kafka.groups.share.session.timeout",
+        Kind::Duration,
+        "45s",
+        "How long a silent member of a share group counts as a member, at least 1s.",
+    ),
+    works(
+        "kafka.groups.share.heartbeat.interval",
+        Kind::Duration,
+        "5s",
+        "How often such a member sends a heartbeat: at least 50ms, and at most half of the session.",
+    ),
+    works(
         "kafka.groups.offsets.retention",
         Kind::Duration,
         "168h",

@@ -1,0 +1,186 @@
+//! `queues`: creates, changes and moves queues. Its folder has the commands that show them and work on them.
+
+mod dead;
+mod describe;
+mod work;
+
+use clap::Subcommand;
+use liftbridge_client::{Client, Offset, PartitionId, QueueChanges, QueueSeek, QueueStart};
+use serde_json::json;
+
+use crate::confirmation::ConfirmationArguments;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::values;
+use describe::DefinitionView;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum QueuesCommand {
+    /// Create a queue on some streams, with its dead letter stream.
+    Create {
+        /// The name of the queue.
+        queue: String,
+        /// The streams whose messages it gives, with commas between them.
+        #[arg(long, visible_alias = "stream", value_delimiter = ',', required = true)]
+        streams: Vec<String>,
+        #[command(flatten)]
+        settings: SettingArguments,
+        /// For subscribers that cannot be members: they publish a report to QUEUE.failed, and read QUEUE.retry.
+        #[arg(long)]
+        reports: bool,
+    },
+    /// Change the settings or the streams of a queue.
+    Alter {
+        /// The name of the queue.
+        queue: String,
+        /// All its streams, with commas between them. One that is left out loses its state.
+        #[arg(long, visible_alias = "stream", value_delimiter = ',')]
+        streams: Vec<String>,
+        #[command(flatten)]
+        settings: SettingArguments,
+        #[command(flatten)]
+        confirmation: ConfirmationArguments,
+    },
+    /// Delete a queue. Its streams and its dead letters stay.
+    Delete {
+        /// The name of the queue.
+        queue: String,
+        #[command(flatten)]
+        confirmation: ConfirmationArguments,
+    },
+    /// List queues. Kafka's share groups are among them.
+    List,
+    /// Show the settings, the members and the progress of a queue, and why it does not go on.
+    Describe {
+        /// The name of the queue.
+        queue: String,
+    },
+    /// Move a queue without members: all messages before the position are done, and all later ones come.
+    Seek(SeekArguments),
+    /// Run a command for each message. It gets the value on standard input, and exit code 0 means done.
+    Work(work::WorkArguments),
+    /// List the dead letters that wait for a replay.
+    Dead(dead::DeadArguments),
+    /// Give the messages of dead letters to their queue again. No other reader gets them.
+    Replay(dead::ReplayArguments),
+}
+
+/// The server checks the values, so that all clients get the same answer.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SettingArguments {
+    /// How long a member may keep a message without a word: 1s to 12h. A new queue has 30s.
+    #[arg(long, value_name = "TIME")]
+    lock: Option<String>,
+    /// How often a message is given at most: 1 to 1000. A new queue has 5.
+    #[arg(long, value_name = "COUNT")]
+    tries: Option<String>,
+    /// The delay after each failed try; the last one repeats. A new queue has 1s,10s,1m,10m.
+    #[arg(long, value_name = "TIMES")]
+    retry: Option<String>,
+    /// Where it begins in a stream that it gets: earliest, new, or a time such as -1h. A new queue has earliest.
+    #[arg(long, value_parser = start, allow_hyphen_values = true)]
+    start: Option<QueueStart>,
+    /// With read_uncommitted, it also gives the messages of open and aborted transactions.
+    #[arg(long, value_parser = ["read_committed", "read_uncommitted"])]
+    isolation: Option<String>,
+    /// The most messages of one partition that are given and not done: 1 to 100000, which a new queue has.
+    #[arg(long, value_name = "COUNT")]
+    open_max: Option<String>,
+    /// The stream for messages that have failed for good, or drop. A new queue has QUEUE.dead.
+    #[arg(long, value_name = "STREAM")]
+    dead_letter: Option<String>,
+    /// Whether a dead letter has the key, the value and the headers of its message. A new queue has true.
+    #[arg(long, value_name = "BOOL")]
+    dead_letter_body: Option<bool>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SeekArguments {
+    /// The name of the queue.
+    queue: String,
+    /// earliest, new, an offset, or a time such as -1h.
+    #[arg(long, value_parser = position, allow_hyphen_values = true, value_name = "POSITION")]
+    to: QueueSeek,
+    /// Only in this stream.
+    #[arg(long)]
+    stream: Option<String>,
+    /// Only in this partition.
+    #[arg(long, value_parser = values::partition)]
+    partition: Option<PartitionId>,
+    #[command(flatten)]
+    confirmation: ConfirmationArguments,
+}
+
+fn start(text: &str) -> Result<QueueStart, String> {
+    let time = || {
+        values::timestamp(text).map(QueueStart::Time).map_err(|error| format!("it is earliest, new or a time: {error}"))
+    };
+    QueueStart::parse(text).map_or_else(time, Ok)
+}
+
+fn position(text: &str) -> Result<QueueSeek, String> {
+    text.parse()
+        .map(|offset| QueueSeek::to_offset(Offset::new(offset)))
+        .or_else(|_| start(text).map(QueueSeek::to_start))
+}
+
+impl SettingArguments {
+    fn given(self) -> impl Iterator<Item = (&'static str, String)> {
+        let Self { lock, tries, retry, start, isolation, open_max, dead_letter, dead_letter_body } = self;
+        let all = [
+            ("lock", lock),
+            ("tries", tries),
+            ("retry", retry),
+            ("start", start.map(|start| start.to_string())),
+            ("isolation", isolation),
+            ("open-max", open_max),
+            ("dead-letter", dead_letter),
+            ("dead-letter-body", dead_letter_body.map(|has_body| has_body.to_string())),
+        ];
+        all.into_iter().filter_map(|(name, text)| Some((name, text?)))
+    }
+}
+
+fn changes(streams: Vec<String>, settings: impl IntoIterator<Item = (&'static str, String)>) -> QueueChanges {
+    settings.into_iter().fold(QueueChanges::new().streams(streams), |changes, (name, text)| changes.set(name, text))
+}
+
+pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        QueuesCommand::Create { queue, streams, settings, reports } => {
+            let settings = settings.given().chain(reports.then(|| ("reports", true.to_string())));
+            let view = DefinitionView::of(&client.create_queue(&queue, changes(streams, settings)).await?);
+            output.result(&view, || format!("created the queue `{queue}`\n{}", view.text()))
+        }
+        QueuesCommand::Alter { queue, streams, settings, confirmation } => {
+            let settings = Vec::from_iter(settings.given());
+            if streams.is_empty() && settings.is_empty() {
+                return Err(Failure::usage("name a setting or --streams: `queues alter --help` lists them"));
+            }
+            if !streams.is_empty() && confirmation.asks() {
+                let mut lost = client.describe_queue(&queue).await?.definition.streams;
+                lost.retain(|stream| !streams.contains(stream));
+                if !lost.is_empty() {
+                    confirmation.confirm(&format!("forget what `{queue}` has done in `{}`", lost.join("`, `")))?;
+                }
+            }
+            let view = DefinitionView::of(&client.alter_queue(&queue, changes(streams, settings)).await?);
+            output.result(&view, || format!("changed the queue `{queue}`\n{}", view.text()))
+        }
+        QueuesCommand::Delete { queue, confirmation } => {
+            confirmation.confirm(&format!("delete the queue `{queue}`, and forget which messages it has done"))?;
+            client.delete_queue(&queue).await?;
+            output.result(&json!({ "deleted": queue }), || format!("deleted the queue `{queue}`; its streams stay"))
+        }
+        QueuesCommand::List => describe::list(&client.list_queues().await?, output),
+        QueuesCommand::Describe { queue } => describe::describe(client.describe_queue(&queue).await?, output),
+        QueuesCommand::Seek(SeekArguments { queue, mut to, stream, partition, confirmation }) => {
+            confirmation.confirm(&format!("move the queue `{queue}`, and forget its open messages"))?;
+            to = stream.into_iter().fold(partition.into_iter().fold(to, QueueSeek::partition), QueueSeek::stream);
+            describe::describe(client.seek_queue(&queue, to).await?, output)
+        }
+        QueuesCommand::Work(arguments) => work::run(arguments, client).await,
+        QueuesCommand::Dead(arguments) => dead::list(arguments, client, output).await,
+        QueuesCommand::Replay(arguments) => dead::replay(arguments, client, output).await,
+    }
+}

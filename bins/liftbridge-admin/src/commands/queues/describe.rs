@@ -1,0 +1,160 @@
+//! `queues list` and `queues describe`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use liftbridge_client::{QueueDefinition, QueueInfo, QueuePartitionInfo};
+use liftbridge_types::readable_duration;
+use serde::Serialize;
+
+use crate::failure::Failure;
+use crate::output::{Output, printable, table};
+
+/// The most members that the text names.
+const NAMED_MEMBERS_MAX: usize = 10;
+const COLUMNS: [&str; 12] = [
+    "STREAM",
+    "PARTITION",
+    "BACKLOG",
+    "GIVEN",
+    "WAITING",
+    "LEAVING",
+    "OLDEST",
+    "OPEN-FOR",
+    "ACKED",
+    "DEAD",
+    "DROPPED",
+    "MISSED",
+];
+
+#[derive(Debug, Serialize)]
+pub(super) struct DefinitionView {
+    queue: String,
+    streams: Vec<String>,
+    settings: BTreeMap<&'static str, String>,
+}
+
+#[derive(Debug, Serialize)]
+struct QueueView {
+    #[serde(flatten)]
+    definition: DefinitionView,
+    members: Vec<String>,
+    partitions: Vec<PartitionView>,
+    troubles: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct PartitionView {
+    stream: String,
+    partition: u32,
+    backlog: Option<u64>,
+    given: u64,
+    waiting: u64,
+    leaving: u64,
+    /// The first offset that is not done.
+    oldest: u64,
+    open_for_seconds: u64,
+    acked: u64,
+    dead: u64,
+    dropped: u64,
+    missed: u64,
+    trouble: Option<String>,
+}
+
+fn line(topic: &str, text: &str) -> String {
+    format!("{topic:<18}{}\n", printable(text))
+}
+
+impl DefinitionView {
+    pub(super) fn of(QueueDefinition { name, streams, settings, .. }: &QueueDefinition) -> Self {
+        Self { queue: name.clone(), streams: streams.clone(), settings: settings.texts().into_iter().collect() }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let settings = self.settings.iter().map(|(name, text)| match (*name, text.as_str()) {
+            ("reports", "true") => line(name, &format!("to `{0}.failed`; retries are in `{0}.retry`", self.queue)),
+            ("reports", _) => String::new(),
+            _ => line(name, text),
+        });
+        std::iter::once(line("streams", &self.streams.join(", "))).chain(settings).collect()
+    }
+}
+
+pub(super) fn list(queues: &[QueueDefinition], output: &mut Output) -> Result<(), Failure> {
+    let views = Vec::from_iter(queues.iter().map(DefinitionView::of));
+    let row = |DefinitionView { queue, streams, settings }: &DefinitionView| {
+        let streams = if streams.is_empty() { "-".to_owned() } else { streams.join(",") };
+        let shown =
+            ["lock", "tries", "retry", "dead-letter"].map(|name| settings.get(name).cloned().unwrap_or_default());
+        [queue.clone(), streams].into_iter().chain(shown).collect()
+    };
+    output
+        .result(&views, || table(&["QUEUE", "STREAMS", "LOCK", "TRIES", "RETRY", "DEAD-LETTER"], views.iter().map(row)))
+}
+
+pub(super) fn describe(info: QueueInfo, output: &mut Output) -> Result<(), Failure> {
+    let QueueInfo { definition, members, partitions, troubles, .. } = info;
+    let partitions = partitions.into_iter().map(PartitionView::of).collect();
+    let view = QueueView { definition: DefinitionView::of(&definition), members, partitions, troubles };
+    output.result(&view, || view.text())
+}
+
+impl QueueView {
+    fn text(&self) -> String {
+        let members = match self.members.len() {
+            0 => "none".to_owned(),
+            count if count > NAMED_MEMBERS_MAX => {
+                format!("{count}: {}, ...", self.members[..NAMED_MEMBERS_MAX].join(", "))
+            }
+            count => format!("{count}: {}", self.members.join(", ")),
+        };
+        let of_partitions = self.partitions.iter().filter_map(|it| {
+            it.trouble.as_ref().map(|trouble| format!("partition {} of `{}`: {trouble}", it.partition, it.stream))
+        });
+        let troubles = self.troubles.iter().cloned().chain(of_partitions).map(|trouble| line("trouble", &trouble));
+        let head = [line("queue", &self.definition.queue), self.definition.text(), line("members", &members)].concat();
+        format!(
+            "{head}{}\n{}",
+            String::from_iter(troubles),
+            table(&COLUMNS, self.partitions.iter().map(PartitionView::cells))
+        )
+    }
+}
+
+impl PartitionView {
+    fn of(it: QueuePartitionInfo) -> Self {
+        let QueuePartitionInfo { backlog, given, waiting, leaving, acked, dead, dropped, missed, .. } = it;
+        let (partition, oldest, open_for_seconds) = (it.partition.get(), it.oldest.get(), it.open_for.as_secs());
+        let (stream, trouble) = (it.stream, it.trouble);
+        Self {
+            stream,
+            partition,
+            backlog,
+            given,
+            waiting,
+            leaving,
+            oldest,
+            open_for_seconds,
+            acked,
+            dead,
+            dropped,
+            missed,
+            trouble,
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let is_open = self.given + self.waiting + self.leaving > 0;
+        let open_for =
+            if is_open { readable_duration(Duration::from_secs(self.open_for_seconds)) } else { "-".to_owned() };
+        let backlog = self.backlog.map_or_else(|| "?".to_owned(), |backlog| backlog.to_string());
+        let open = [self.given, self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
+        let done = [self.acked, self.dead, self.dropped, self.missed].map(|number| number.to_string());
+        [self.stream.clone(), self.partition.to_string(), backlog]
+            .into_iter()
+            .chain(open)
+            .chain([open_for])
+            .chain(done)
+            .collect()
+    }
+}

@@ -1,0 +1,54 @@
+//! The metrics of queues, by `queue` and `stream`. Only the server that keeps the states of a queue shows them. The
+//! counters are stored with the states, so they go on after a restart.
+
+use liftbridge_partition::as_gauge;
+use liftbridge_queues::Reason;
+use metrics::{Label, Unit};
+
+use crate::reports::QueueLoad;
+
+const BACKLOG: &str = "liftbridge_queue_backlog";
+const OPEN: &str = "liftbridge_queue_open";
+const LEAVING: &str = "liftbridge_queue_leaving";
+const OLDEST_OPEN: &str = "liftbridge_queue_oldest_open_seconds";
+const GIVEN: &str = "liftbridge_queue_given_total";
+const ACKED: &str = "liftbridge_queue_acked_total";
+const RETRIED: &str = "liftbridge_queue_retried_total";
+const DEAD: &str = "liftbridge_queue_dead_total";
+const DROPPED: &str = "liftbridge_queue_dropped_total";
+const MISSED: &str = "liftbridge_queue_missed_total";
+
+/// The most pairs of a queue and a stream that a scrape shows. Clients choose the names of queues.
+const LOADS_MAX: usize = 5000;
+
+/// Shows queues to the recorder of one scrape.
+pub(super) fn show_queues(loads: &[QueueLoad]) {
+    describe();
+    for QueueLoad { queue, stream, backlog, open, leaving, open_for, totals } in loads.iter().take(LOADS_MAX) {
+        let labels = vec![Label::new("queue", queue.to_string()), Label::new("stream", stream.to_string())];
+        for (name, count) in [(BACKLOG, *backlog), (OPEN, Some(*open)), (LEAVING, Some(*leaving))] {
+            count.inspect(|count| metrics::gauge!(name, labels.clone()).set(as_gauge(*count)));
+        }
+        metrics::gauge!(OLDEST_OPEN, labels.clone()).set(open_for.as_secs_f64());
+        let counts = [totals.given, totals.acked, totals.retried, totals.dropped, totals.missed];
+        for (name, count) in [GIVEN, ACKED, RETRIED, DROPPED, MISSED].into_iter().zip(counts) {
+            metrics::counter!(name, labels.clone()).absolute(count);
+        }
+        for (reason, count) in Reason::ALL.into_iter().zip(totals.dead) {
+            metrics::counter!(DEAD, [&labels[..], &[Label::new("reason", reason.name())]].concat()).absolute(count);
+        }
+    }
+}
+
+fn describe() {
+    metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never given, by queue and stream.");
+    metrics::describe_gauge!(OPEN, Unit::Count, "Messages that a queue has given and that are not done.");
+    metrics::describe_gauge!(LEAVING, Unit::Count, "Open messages that wait for their copy in the dead letter stream.");
+    metrics::describe_gauge!(OLDEST_OPEN, Unit::Seconds, "For how long the oldest open message has been open.");
+    metrics::describe_counter!(GIVEN, Unit::Count, "Messages given to members, with each try.");
+    metrics::describe_counter!(ACKED, Unit::Count, "Messages that members have acknowledged.");
+    metrics::describe_counter!(RETRIED, Unit::Count, "Tries that have failed, and were not the last.");
+    metrics::describe_counter!(DEAD, Unit::Count, "Dead letters, by reason: tries, rejected or report.");
+    metrics::describe_counter!(DROPPED, Unit::Count, "Messages that have failed in a queue without dead letters.");
+    metrics::describe_counter!(MISSED, Unit::Count, "Messages that left their stream before the queue had done them.");
+}

@@ -1,0 +1,155 @@
+//! Restores queues with their states. A state names its queue and its stream by their ids, so it is stored anew.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_commitlog::Record;
+use liftbridge_keeper::Machine;
+use liftbridge_metadata_raft::{Queue, QueuedStream};
+use liftbridge_queues::{Head, Place, QueueError, State, StateId, Store, StoreAction};
+use liftbridge_types::{LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{Plan, Planned};
+use crate::broker::QueueCalls;
+use crate::queues::targets_of;
+
+/// How long a restore waits for the leaders of `__queues`, which may be new.
+const STORE_PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The restored streams by their old names, each with its new id.
+pub(super) type Restored<'a> = BTreeMap<&'a str, (&'a Planned, StreamId)>;
+
+/// The states in the newest records of the old `__queues`.
+pub(super) fn states_in(table: BTreeMap<Bytes, Bytes>) -> Store {
+    let mut store = Store::default();
+    for (key, value) in table {
+        // After a record that is lost or cannot be read, its queue gives some messages again.
+        let _ = store.replay(&Record {
+            offset: Offset::ZERO,
+            time: Timestamp::EPOCH,
+            key: Some(key),
+            value,
+            headers: Vec::new(),
+        });
+    }
+    store.on_damage(Offset::ZERO);
+    store.begin(0);
+    store
+}
+
+impl QueueCalls<'_> {
+    /// Restores the queues that read a restored stream. Returns notes for the operator.
+    pub(super) async fn restore(
+        self,
+        plan: &Plan,
+        streams: &Restored<'_>,
+        store: &Store,
+    ) -> Result<Vec<String>, QueueError> {
+        let (mut notes, mut states) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        store.ids().for_each(|id| states.entry(id.queue).or_default().push(id));
+        for old in &plan.catalogue.queues {
+            let has_stream = old.streams.keys().any(|name| streams.contains_key(name.as_str()));
+            if !(has_stream || old.streams.is_empty() && plan.restores_rights()) {
+                continue;
+            }
+            let queue = match self.restore_definition(old, streams, &mut notes).await {
+                Err(error @ (QueueError::LevelNotReached | QueueError::Invalid(_) | QueueError::Full(_))) => {
+                    notes.push(format!("the queue `{}` is left out: {error}", old.name.as_str().escape_debug()));
+                    continue;
+                }
+                restored => restored?,
+            };
+            let own = states.get(&old.id).into_iter().flatten().filter_map(|id| store.read(*id));
+            let own = Vec::from_iter(own.filter_map(|state| moved(state, old, &queue, streams)));
+            let end = Instant::now() + STORE_PATIENCE;
+            while let Err(error) = self.restore_states(queue.id, &own).await {
+                if Instant::now() >= end {
+                    return Err(error);
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(notes)
+    }
+
+    /// A queue that exists keeps its settings and its streams. So a copy of a stream under another name does not make
+    /// it work through the same messages again.
+    async fn restore_definition(
+        self,
+        old: &Queue,
+        streams: &Restored<'_>,
+        notes: &mut Vec<String>,
+    ) -> Result<Arc<Queue>, QueueError> {
+        self.check_level()?;
+        self.make_store().await?;
+        let renamed = |name: &StreamName| streams.get(name.as_str()).map(|(it, _)| it.stream.definition.name.clone());
+        if old.settings().reports && old.streams.keys().any(|name| renamed(name).is_some_and(|new| new != *name)) {
+            return Err(QueueError::Invalid("its reports name the streams by their old names".to_owned()));
+        }
+        let present = self.known(old.name.as_str());
+        let new = || Queue::new(old.name.clone(), old.owner.clone(), old.has_kafka_defaults());
+        let mut queue = present.as_deref().cloned().unwrap_or_else(new);
+        for (name, queued) in &old.streams {
+            let (name, restored) = (renamed(name).unwrap_or_else(|| name.clone()), streams.get(name.as_str()));
+            if present.as_ref().is_some_and(|present| restored.is_none() || !present.streams.contains_key(&name)) {
+                continue;
+            }
+            let restored = restored.filter(|(planned, _)| planned.stream.id == queued.stream_id);
+            let (stream_id, starts) =
+                restored.map_or((StreamId::new(0), Vec::new()), |(_, id)| (*id, queued.starts.clone()));
+            queue.streams.insert(name, QueuedStream { generation: 0, stream_id, starts });
+        }
+        if present.is_none() {
+            let mut texts = old.texts().clone();
+            texts.extend(
+                old.settings()
+                    .dead_letter
+                    .as_ref()
+                    .and_then(renamed)
+                    .map(|it| ("dead-letter".to_owned(), it.to_string())),
+            );
+            queue.set_texts(texts)?;
+            queue.is_share_group = old.is_share_group;
+            let missing = targets_of(&queue).into_iter().filter(|target| self.broker.agreed(target).is_none());
+            notes.extend(missing.map(|it| {
+                format!(
+                    "the queue `{}` needs the stream `{it}`: restore or create it",
+                    old.name.as_str().escape_debug()
+                )
+            }));
+        }
+        self.commit(queue).await?.ok_or_else(|| QueueError::unavailable("the queue is being changed"))
+    }
+
+    async fn restore_states(self, queue: u64, states: &[State]) -> Result<(), QueueError> {
+        let claims = states.iter().map(|state| State { head: state.head, pages: Vec::new() });
+        let loaded = self.ask_store(queue, StoreAction::Load, claims.collect()).await?.states;
+        let terms = BTreeMap::from_iter(loaded.iter().map(|state| (state.head.id, state.head.term)));
+        let change = |State { head, pages }: &State| {
+            Some(State { head: Head { term: *terms.get(&head.id)?, write: 1, ..*head }, pages: pages.clone() })
+        };
+        let saved = self.ask_store(queue, StoreAction::Save, states.iter().filter_map(change).collect()).await?;
+        let full = || QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned());
+        (saved.states.len() == states.len()).then_some(()).ok_or_else(full)
+    }
+}
+
+/// A state under the new ids, cut to the restored end. `None` if its stream is not restored for this queue.
+fn moved(mut state: State, old: &Queue, queue: &Queue, streams: &Restored<'_>) -> Option<State> {
+    let StateId { generation, place: Place { stream, partition }, .. } = state.head.id;
+    let (Planned { old_name, stream: restored, .. }, stream) =
+        *streams.values().find(|(it, _)| it.stream.id == stream)?;
+    let generation = match generation {
+        StateId::REPLAYS => generation,
+        _ if old.streams.get(old_name.as_str())?.generation != generation => return None,
+        _ => queue.streams.get(&restored.definition.name)?.generation,
+    };
+    state.cut_at(restored.pointers.get(partition.get() as usize)?.end);
+    let id = StateId { queue: queue.id, generation, place: Place { stream, partition } };
+    let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.reach) };
+    Some(State { head, pages: state.pages })
+}

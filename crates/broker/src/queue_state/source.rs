@@ -1,0 +1,131 @@
+//! A partition that a queue reads, for one leadership of this server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::{BatchError, Record};
+use liftbridge_partition::{Isolation, Partition, ReadBatches, ReadClient, ReadFailure, SubscribeError};
+use liftbridge_queues::{Place, Shelf};
+use liftbridge_types::{LeaderEpoch, Offset};
+use tokio::time::timeout;
+
+use crate::streams::{LocalPartition, Purpose};
+
+/// The pause before a read is repeated: when its obstacle passes by itself, and when it may not.
+const SHORT_PAUSE: Duration = Duration::from_millis(20);
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// How long the search for one message waits for the archive.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(3);
+/// The size of a read for messages that were given before. They seldom lie close together.
+pub(super) const RETRY_READ_BYTES: usize = 64 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) place: Place,
+    pub(crate) partition: Arc<LocalPartition>,
+    pub(crate) replica: Arc<Partition>,
+    pub(crate) epoch: LeaderEpoch,
+    /// The id of the queue.
+    queue: u64,
+}
+
+/// Messages cannot be read now. That never makes them done.
+#[derive(Clone, Debug)]
+pub(crate) struct Unreadable {
+    pub(crate) pause: Duration,
+    /// `None` if no operator has to know.
+    pub(crate) trouble: Option<String>,
+}
+
+impl Unreadable {
+    pub(super) const FOR_A_MOMENT: Self = Self { pause: SHORT_PAUSE, trouble: None };
+}
+
+impl From<ReadFailure> for Unreadable {
+    fn from(failure: ReadFailure) -> Self {
+        let trouble = match failure {
+            // Retention has just removed the offset. The next look at the log's start finds that out.
+            ReadFailure::OutOfRange => return Self::FOR_A_MOMENT,
+            ReadFailure::Closed(SubscribeError::Paused) => "the partition is paused".to_owned(),
+            ReadFailure::Damaged(offsets) => {
+                format!("offsets {} to {} are damaged: `queues seek --to {1}` passes them", offsets.start, offsets.end)
+            }
+            other => other.to_string(),
+        };
+        Self { pause: LONG_PAUSE, trouble: Some(trouble) }
+    }
+}
+
+impl From<BatchError> for Unreadable {
+    fn from(error: BatchError) -> Self {
+        ReadFailure::from(error).into()
+    }
+}
+
+impl Source {
+    /// `None` unless this server leads the partition. The partition does not pause itself while this lives.
+    pub(crate) fn of(queue: u64, place: Place, partition: &Arc<LocalPartition>) -> Option<Self> {
+        let (epoch, replica) = (partition.leadership_here()?, Arc::clone(partition.leading_replica()?));
+        replica.published_state().count_group_reader(true);
+        Some(Self { place, partition: Arc::clone(partition), replica, epoch, queue })
+    }
+
+    pub(crate) fn lasts(&self) -> bool {
+        self.partition.is_led_here_under(self.epoch)
+    }
+
+    /// Whether no other server can be giving the same messages: the lease holds, and no handover is under way.
+    pub(crate) fn may_give(&self) -> bool {
+        self.lasts()
+            && [Purpose::Answer, Purpose::PublishForwarded].iter().all(|it| self.partition.replica_for(*it).is_some())
+    }
+
+    pub(crate) fn log_start(&self) -> Offset {
+        self.replica.status().log_start
+    }
+
+    /// New messages and retries are far apart, so each kind has its own place in the cache of the archive.
+    fn client(&self, is_new: bool) -> ReadClient {
+        ReadClient::Connection(u64::MAX - 2 * self.queue - u64::from(is_new))
+    }
+
+    /// The batches from `start` on, and their part of the memory for reads.
+    pub(super) async fn read(
+        &self,
+        start: Offset,
+        is_new: bool,
+        bytes_max: usize,
+        owner: Option<&Owner>,
+        isolation: Isolation,
+    ) -> Result<ReadBatches, Unreadable> {
+        self.replica.pass_blocks(start, self.client(is_new));
+        let read = self.replica.read_batches(start, bytes_max, self.client(is_new), owner, isolation).await?;
+        match self.replica.archive_outage().filter(|_| read.is_on_its_way) {
+            Some(outage) => Err(ReadFailure::Archive(outage).into()),
+            None if read.batches.is_empty() => Err(Unreadable::FOR_A_MOMENT),
+            None => Ok(read),
+        }
+    }
+
+    /// The message at an offset. `None` if the log has none there. `shelf` keeps the last read for the next offset.
+    pub(crate) async fn record(&self, offset: Offset, shelf: &mut Option<Shelf>) -> Result<Option<Record>, Unreadable> {
+        if let Some(shelf) = shelf.as_mut().filter(|shelf| shelf.covers(offset)) {
+            return Ok(shelf.record(offset)?);
+        }
+        let status = self.replica.status();
+        if !(status.log_start..status.log_end).contains(&offset) {
+            return if self.may_give() { Ok(None) } else { Err(Unreadable::FOR_A_MOMENT) };
+        }
+        let _ = timeout(ARCHIVE_PATIENCE, self.replica.wait_for_block(offset, self.client(false))).await;
+        // The message was given, so the queue may see it.
+        let read = self.read(offset, false, RETRY_READ_BYTES, None, Isolation::ReadUncommitted).await?;
+        Ok(shelf.insert(Shelf::new(offset, read.batches)).record(offset)?)
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.replica.published_state().count_group_reader(false);
+    }
+}

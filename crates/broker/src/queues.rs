@@ -1,0 +1,152 @@
+//! Queues on this server. `liftbridge-queues` decides, and `queue_state` has what is in memory.
+//!
+//! | file | job |
+//! |---|---|
+//! | `changing` | creates, changes and deletes queues |
+//! | `storing` | the way to the states in `__queues`, and the upkeep of those that are kept here |
+//! | `running` | the task of a queue at a leader: loads partitions, runs timers, writes states |
+//! | `member` | a member at a leader |
+//! | `taking` | takes and settles at any server, for members without a connection |
+//! | `copying`, `reports` | dead letters and retry streams |
+//! | `describing`, `seeking`, `replaying` | what operators ask |
+
+mod changing;
+mod copying;
+mod describing;
+mod member;
+mod replaying;
+mod reports;
+mod running;
+mod seeking;
+mod storing;
+mod taking;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
+use liftbridge_queues::{Place, QueueError, StateId, failed_stream};
+use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
+
+pub(crate) use changing::targets_of;
+pub use changing::{PutQueue, QueuePlan, RemoveQueue, StreamsChange, Writes};
+pub use describing::{DescribedQueue, QueuePartition};
+pub use member::QueueMember;
+pub use replaying::{DeadLetterFilter, DeadLetterPlace, DeadLetters, FoundLetter, ReadDeadLetters, Replay};
+pub use seeking::{SeekQueue, SeekTo};
+pub(crate) use storing::keep_states;
+pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
+
+use crate::broker::QueueCalls;
+use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::streams::{LocalPartition, LocalStream};
+
+/// A request that reads the streams of this version of a queue, or settles their messages.
+#[derive(Clone, Debug)]
+pub struct UseQueue(pub Arc<Queue>);
+
+/// A partition whose messages a queue gives.
+struct Queued {
+    id: StateId,
+    stream: Arc<LocalStream>,
+    partition: Arc<LocalPartition>,
+    /// Where the queue begins there.
+    start: Offset,
+}
+
+impl QueueCalls<'_> {
+    /// Checks that all servers of the cluster know queues.
+    ///
+    /// # Errors
+    /// When some server is too old for them.
+    pub fn check_level(self) -> Result<(), QueueError> {
+        self.broker.check_level(QUEUES_LEVEL).map_err(|_| QueueError::LevelNotReached)
+    }
+
+    /// The queue with this name, as far as this server knows now.
+    pub fn known(self, name: &str) -> Option<Arc<Queue>> {
+        self.node.member.metadata.state().queues().get(name).cloned()
+    }
+
+    /// All queues, by name.
+    pub fn all(self) -> Vec<Arc<Queue>> {
+        self.node.member.metadata.state().queues().iter().cloned().collect()
+    }
+
+    /// The queue with this name. A client may just have created it on another server, so this waits for a moment.
+    ///
+    /// # Errors
+    /// When there is none, or this server cannot know that yet.
+    pub async fn find(self, name: &str) -> Result<Arc<Queue>, QueueError> {
+        self.check_running()?;
+        self.check_level()?;
+        self.node.replicas.hear_until(|| self.known(name).is_some()).await;
+        self.known(name)
+            .ok_or_else(|| QueueError::NotFound(name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()))
+    }
+
+    fn check_running(self) -> Result<(), QueueError> {
+        let is_running = self.node.member.lifecycle.is_running() && self.node.member.has_opened();
+        is_running.then_some(()).ok_or_else(|| QueueError::unavailable("this server is starting or stopping"))
+    }
+
+    fn with_id(self, id: u64) -> Option<Arc<Queue>> {
+        self.node.member.metadata.state().queues().with_id(id).cloned()
+    }
+
+    /// A queue that another server knows in this version.
+    async fn known_elsewhere(self, id: u64, version: u64) -> Result<Arc<Queue>, QueueError> {
+        self.check_running()?;
+        self.node.member.agreement.catch_up_to(LogIndex::new(version), CATCHING_UP_PATIENCE).await;
+        let known = self.with_id(id).filter(|queue| queue.version >= version);
+        known.ok_or_else(|| {
+            QueueError::unavailable(format_args!("server `{}` does not know the queue", self.broker.id()))
+        })
+    }
+
+    /// The partitions whose messages a queue gives, by stream name.
+    fn partitions_of(self, queue: &Queue) -> Vec<Queued> {
+        let mut all = Vec::new();
+        for (name, queued) in sources(queue) {
+            let Some(stream) = self.node.replicas.streams.get(name) else { continue };
+            all.extend(stream.partitions.iter().map(|partition| {
+                let place = Place { stream: stream.id, partition: partition.route().partition };
+                Queued {
+                    id: StateId { queue: queue.id, generation: queued.generation, place },
+                    stream: Arc::clone(&stream),
+                    partition: Arc::clone(partition),
+                    start: queued.start_in(place.stream, place.partition),
+                }
+            }));
+        }
+        all
+    }
+
+    /// The leaders of those partitions, each with its partitions. `None` has those without one.
+    fn leaders_of(self, queue: &Queue) -> BTreeMap<Option<BrokerId>, Vec<Queued>> {
+        let mut leaders = BTreeMap::<_, Vec<_>>::new();
+        for queued in self.partitions_of(queue) {
+            leaders.entry(queued.partition.leader()).or_default().push(queued);
+        }
+        leaders
+    }
+
+    fn leader_of(self, place: Place) -> Result<BrokerId, QueueError> {
+        let leader =
+            self.node.replicas.streams.get_by_id(place.stream).and_then(|it| it.partition(place.partition)?.leader());
+        leader.ok_or_else(|| QueueError::unavailable(format_args!("partition {} has no leader", place.partition)))
+    }
+}
+
+/// The streams whose messages a queue gives. One with reports gives only those, and only to the server.
+fn sources(queue: &Queue) -> impl Iterator<Item = (&str, &QueuedStream)> {
+    let failed = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
+    let all = queue.streams.iter().map(|(name, queued)| (name.as_str(), queued));
+    all.filter(move |(name, _)| failed.as_ref().is_none_or(|failed| failed == name))
+}
+
+/// The streams that the user has named for a queue.
+pub fn named_streams(queue: &Queue) -> impl Iterator<Item = &str> {
+    let failed = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
+    queue.streams.keys().map(|name| name.as_str()).filter(move |name| Some(*name) != failed.as_deref())
+}

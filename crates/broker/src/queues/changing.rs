@@ -1,0 +1,359 @@
+//! Creates, changes and deletes queues. A request becomes a plan first, because the rights that it needs depend on the
+//! queue as it is.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Authorized, Owner};
+use liftbridge_keeper::SharedTable;
+use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaCount};
+use liftbridge_queues::{QueueError, failed_stream, retry_stream};
+use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, TopicConfigs};
+
+use crate::broker::QueueCalls;
+use crate::errors::{CreateStreamError, NotAgreed};
+use crate::requests::{CreateStream, ReplicationFactor};
+use crate::streams::QUEUES;
+
+pub(super) const QUEUE_NAMES: SharedTable = SharedTable {
+    label: "queues",
+    name: "the table of queues",
+    unit: "queues",
+    remedy: "delete queues that are not used with `queues delete`",
+};
+
+/// The most streams of a queue.
+const STREAMS_MAX: usize = 100;
+/// How long the streams that a queue makes keep their messages, and for how long they recognise a repeated copy.
+const RETENTION: Duration = Duration::from_hours(30 * 24);
+const DUPLICATE_WINDOW: Duration = Duration::from_hours(1);
+
+/// Create or change a queue.
+#[derive(Clone, Debug)]
+pub struct PutQueue {
+    /// Its name.
+    pub name: String,
+    /// Whether it may exist, and whether it must.
+    pub writes: Writes,
+    /// Settings by name. `None` = the default.
+    pub settings: BTreeMap<String, Option<String>>,
+    /// What becomes of its streams.
+    pub streams: StreamsChange,
+}
+
+/// Which queues a [`PutQueue`] is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writes {
+    /// A new one. It gets its dead letter stream.
+    New,
+    /// One that exists. A dead letter stream that the request names is made if it is missing.
+    Existing,
+    /// Any. A new one has Kafka's defaults, and no stream is made: Kafka's users create the topic themselves.
+    GroupConfigs,
+    /// The same, and it is a share group from now on.
+    ShareGroup,
+}
+
+/// What becomes of the streams of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StreamsChange {
+    /// It gets these, too.
+    Add(Vec<String>),
+    /// It has only these. One that it has already keeps its state.
+    Replace(Vec<String>),
+    /// It loses these, with their states.
+    Remove(Vec<String>),
+}
+
+impl StreamsChange {
+    /// The streams that the request names for the queue.
+    pub fn added(&self) -> &[String] {
+        match self {
+            Self::Add(names) | Self::Replace(names) => names,
+            Self::Remove(_) => &[],
+        }
+    }
+}
+
+/// A checked change of a queue.
+#[derive(Clone, Debug)]
+pub struct QueuePlan {
+    /// The queue as it is.
+    pub before: Option<Arc<Queue>>,
+    /// The queue as it will be. The start in each added stream is still missing.
+    pub after: Queue,
+    /// The streams to which it will copy messages.
+    pub targets: Vec<String>,
+    /// The streams that have to be made first.
+    pub missing: Vec<CreateStream>,
+}
+
+/// Delete a queue.
+#[derive(Clone, Debug)]
+pub struct RemoveQueue(pub Arc<Queue>);
+
+impl QueuePlan {
+    /// The streams that the queue does not have yet.
+    pub fn added(&self) -> impl Iterator<Item = &StreamName> {
+        self.after.streams.iter().filter(|(_, stream)| stream.generation == 0).map(|(name, _)| name)
+    }
+
+    /// Whether the queue stays as it is.
+    pub fn is_empty(&self) -> bool {
+        self.before.as_deref() == Some(&self.after) && self.missing.is_empty()
+    }
+
+    /// Whether it changes a setting, or takes a stream out.
+    pub fn alters(&self) -> bool {
+        self.before.as_ref().is_some_and(|before| {
+            before.texts() != self.after.texts() || before.streams.keys().any(|it| !self.after.streams.contains_key(it))
+        })
+    }
+
+    /// Whether the server will copy messages, or parts of them, that it has not copied to this queue's targets so far.
+    pub fn copies_more(&self) -> bool {
+        let (before, after) = (self.before.as_ref().map(|before| before.settings()), self.after.settings());
+        let copies = |it: &liftbridge_types::QueueSettings| (it.dead_letter.clone(), it.dead_letter_body);
+        self.added().next().is_some() || before.map(copies) != Some(copies(after))
+    }
+}
+
+/// The streams to which a queue copies messages.
+pub(crate) fn targets_of(queue: &Queue) -> Vec<String> {
+    let retries = queue.settings().reports.then(|| retry_stream(queue.name.as_str()));
+    queue.settings().dead_letter.iter().map(ToString::to_string).chain(retries).collect()
+}
+
+fn invalid(text: impl ToString) -> QueueError {
+    QueueError::Invalid(text.to_string())
+}
+
+fn stream_name(text: &str) -> Result<StreamName, QueueError> {
+    let shown = text[..text.floor_char_boundary(300)].escape_debug();
+    StreamName::new(text).map_err(|error| invalid(format_args!("`{shown}` cannot be the name of a stream: {error}")))
+}
+
+impl QueueCalls<'_> {
+    /// Checks a request against the queue as it is. `owner` is the client.
+    ///
+    /// # Errors
+    /// See [`QueueError`].
+    pub async fn plan(self, request: &PutQueue, owner: &Owner) -> Result<QueuePlan, QueueError> {
+        self.check_running()?;
+        self.check_level()?;
+        let name =
+            GroupId::new(&request.name).map_err(|error| invalid(format_args!("the name of a queue: {error}")))?;
+        let before = match (request.writes, self.known(&request.name)) {
+            (Writes::New, Some(_)) => return Err(QueueError::Exists(request.name.clone())),
+            (Writes::Existing, None) => Some(self.find(&request.name).await?),
+            (_, known) => known,
+        };
+        let new = || Queue::new(name, Some(owner.clone()), request.writes != Writes::New);
+        let mut after = before.as_deref().cloned().unwrap_or_else(new);
+        if request.writes == Writes::ShareGroup {
+            super::member::check_takes_members(&after)?;
+            after.is_share_group = true;
+        }
+        change_settings(&mut after, request)?;
+        self.change_streams(&mut after, &request.streams).await?;
+        let mut plan = QueuePlan { before, targets: targets_of(&after), after, missing: Vec::new() };
+        if plan.after.streams.is_empty() && request.writes == Writes::New {
+            return Err(invalid("a queue needs a stream"));
+        }
+        if request.writes == Writes::New
+            || request.writes == Writes::Existing && request.settings.contains_key("dead-letter")
+        {
+            self.plan_streams(&mut plan)?;
+        }
+        for target in plan.targets.iter().filter(|_| plan.copies_more()) {
+            self.check_target(&plan.after, target).map_err(QueueError::Invalid)?;
+        }
+        Ok(plan)
+    }
+
+    async fn change_streams(self, queue: &mut Queue, change: &StreamsChange) -> Result<(), QueueError> {
+        let (StreamsChange::Add(names) | StreamsChange::Replace(names) | StreamsChange::Remove(names)) = change;
+        let too_many = || invalid(format_args!("a queue has at most {STREAMS_MAX} streams"));
+        let names: BTreeSet<_> = names.iter().map(|name| stream_name(name)).collect::<Result<_, _>>()?;
+        let reports = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
+        let is_for_reports = |name: &StreamName| Some(name.as_str()) == reports.as_deref();
+        match change {
+            _ if names.iter().any(is_for_reports) => {
+                return Err(invalid("the stream for reports belongs to the queue"));
+            }
+            StreamsChange::Remove(_) => {
+                queue.streams.retain(|name, _| !names.contains(name));
+                return Ok(());
+            }
+            _ if names.len() > STREAMS_MAX => return Err(too_many()),
+            StreamsChange::Replace(_) => queue.streams.retain(|name, _| names.contains(name) || is_for_reports(name)),
+            StreamsChange::Add(_) => {}
+        }
+        for name in names {
+            if let Entry::Vacant(entry) = queue.streams.entry(name) {
+                let name = entry.key().as_str();
+                self.node.replicas.hear_of_stream(name).await;
+                let stream = self.broker.agreed(name).ok_or_else(|| QueueError::NoStream(name.to_owned()))?;
+                entry.insert(QueuedStream { generation: 0, stream_id: stream.id, starts: Vec::new() });
+            }
+        }
+        if queue.streams.contains_key(QUEUES.name) && self.broker.is_servers_stream(QUEUES.name) {
+            return Err(invalid("a queue cannot read `__queues`, because each ack is a message there"));
+        }
+        // A share group keeps the topics that its members have left behind.
+        if queue.streams.len() > STREAMS_MAX {
+            queue.streams.retain(|name, _| self.broker.agreed(name.as_str()).is_some());
+        }
+        if queue.streams.len() > STREAMS_MAX + usize::from(reports.is_some()) { Err(too_many()) } else { Ok(()) }
+    }
+
+    /// Adds the queue's own streams that do not exist. They have the replicas of its first stream.
+    fn plan_streams(self, plan: &mut QueuePlan) -> Result<(), QueueError> {
+        let mut names = plan.after.streams.keys().map(StreamName::as_str);
+        let is_encrypted =
+            names.clone().filter_map(|it| self.node.replicas.streams.get(it)).any(|it| it.settings.encryption);
+        let replication_factor = match names.find_map(|name| self.broker.agreed(name)).map(|stream| stream.replicas) {
+            Some(ReplicaCount::Exactly(count)) => ReplicationFactor::Count(count),
+            _ => ReplicationFactor::Max,
+        };
+        let reports = plan.after.settings().reports.then(|| failed_stream(plan.after.name.as_str()));
+        for text in plan.targets.iter().chain(&reports) {
+            let (name, is_for_reports) = (stream_name(text)?, Some(text) == reports.as_ref());
+            if is_for_reports {
+                let stream =
+                    QueuedStream { generation: 0, stream_id: liftbridge_types::StreamId::new(0), starts: Vec::new() };
+                plan.after.streams.entry(name.clone()).or_insert(stream);
+            }
+            if self.broker.agreed(text).is_some() || text.starts_with("__") && !is_for_reports {
+                continue;
+            }
+            let mut overrides = SettingOverrides {
+                retention_max_age: Some(RETENTION),
+                duplicate_window: Some(DUPLICATE_WINDOW),
+                compact_enabled: Some(false),
+                optimistic_concurrency_control: Some(false),
+                encryption: is_encrypted.then_some(true),
+                ..SettingOverrides::default()
+            };
+            // Publishers on NATS send reports, too. Only the server writes to the other streams.
+            if !is_for_reports {
+                overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
+            }
+            let subject =
+                Subject::new(text).map_err(|error| invalid(format_args!("`{text}` is no subject: {error}")))?;
+            plan.missing.push(CreateStream {
+                name,
+                subject,
+                group: None,
+                partitions: 1,
+                replication_factor,
+                overrides,
+            });
+        }
+        Ok(())
+    }
+
+    /// Makes a missing stream of a plan. Another client may have been faster.
+    ///
+    /// # Errors
+    /// When the stream cannot be made.
+    pub async fn make_stream(self, request: Authorized<CreateStream>) -> Result<(), QueueError> {
+        let name = request.request().name.clone();
+        match self.broker.streams().create_stream(request).await {
+            Ok(()) | Err(CreateStreamError::Exists) => Ok(()),
+            Err(CreateStreamError::Metadata(cause)) => Err(QueueError::Metadata(cause)),
+            Err(error) => Err(invalid(format_args!("the stream `{name}` cannot be made: {error}"))),
+        }
+    }
+
+    /// Commits a plan whose missing streams are made. `None` if the queue has changed since the plan.
+    ///
+    /// # Errors
+    /// See [`QueueError`].
+    pub async fn put(self, request: Authorized<QueuePlan>) -> Result<Option<Arc<Queue>>, QueueError> {
+        let mut queue = request.into_request().after;
+        self.make_store().await?;
+        let (start, reports) = (queue.settings().start, queue.settings().reports);
+        let sources = Vec::from_iter(super::sources(&queue).map(|(name, _)| name.to_owned()));
+        for (name, added) in queue
+            .streams
+            .iter_mut()
+            .filter(|(name, it)| it.generation == 0 && sources.iter().any(|it| it == name.as_str()))
+        {
+            let stream =
+                self.node.replicas.streams.get(name.as_str()).ok_or_else(|| QueueError::NoStream(name.to_string()))?;
+            let partitions = Vec::from_iter(stream.partitions.iter().map(|partition| partition.route().partition));
+            // Older reports were for another queue of this name.
+            added.starts = self.offsets_at(&stream, &partitions, if reports { QueueStart::New } else { start }).await?;
+            added.starts.truncate(added.starts.iter().rposition(|it| *it > Offset::ZERO).map_or(0, |last| last + 1));
+            added.stream_id = stream.id;
+        }
+        self.commit(queue).await
+    }
+
+    pub(crate) async fn commit(self, queue: Queue) -> Result<Option<Arc<Queue>>, QueueError> {
+        let (name, owner) = (queue.name.clone(), queue.owner.clone());
+        match self.broker.reach(Command::PutQueue(Box::new(queue))).await {
+            Ok(()) => self.find(name.as_str()).await.map(Some),
+            Err(NotAgreed::Rejected(Rejection::Stale)) => {
+                // The change that came first may not be known here yet.
+                let known = self.known(name.as_str());
+                self.node.replicas.hear_until(|| self.known(name.as_str()) != known).await;
+                Ok(None)
+            }
+            Err(error) => Err(error.translate(QueueError::Metadata, |rejection| {
+                (*rejection == Rejection::TooManyQueues).then(|| {
+                    self.node.shared_tables.refused(&QUEUE_NAMES, owner.as_ref());
+                    QueueError::Full(format!(
+                        "this client has its share of the cluster's queues: {}",
+                        QUEUE_NAMES.remedy
+                    ))
+                })
+            })),
+        }
+    }
+
+    /// Deletes a queue. Its members end, its states are deleted soon, and its streams stay.
+    ///
+    /// # Errors
+    /// When the cluster cannot commit the change.
+    pub async fn remove(self, request: Authorized<RemoveQueue>) -> Result<(), QueueError> {
+        let removed = self.broker.reach(Command::RemoveQueue(request.request().0.id)).await;
+        removed.map_err(|error| error.translate(QueueError::Metadata, |_| None))
+    }
+}
+
+fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueError> {
+    let (mut texts, had_reports) = (queue.texts().clone(), queue.settings().reports);
+    if request.writes == Writes::New && !request.settings.contains_key("dead-letter") {
+        let own = stream_name(&format!("{}.dead", queue.name));
+        let own = own.map_err(|error| invalid(format_args!("{error}. Name another stream with `dead-letter`")))?;
+        texts.insert("dead-letter".to_owned(), own.to_string());
+    }
+    for (name, text) in &request.settings {
+        let Some(text) = text else {
+            texts.remove(name);
+            continue;
+        };
+        // The metadata keeps each setting as its own text, because that of a client can have any length.
+        let mut settings = queue.settings().clone();
+        let stored = match request.writes == Writes::GroupConfigs && name.contains('.') {
+            true => None,
+            false => settings.set(name, text).map(|()| settings.texts().into_iter().find(|(it, _)| it == name))?,
+        };
+        texts.insert(name.clone(), stored.map_or_else(|| text.clone(), |(_, text)| text));
+    }
+    queue.set_texts(texts)?;
+    match queue.settings() {
+        it if it.reports != had_reports && request.writes != Writes::New => Err(invalid("`reports` cannot be changed")),
+        it if it.reports && !it.dead_letter_body => Err(invalid("a queue with `reports` needs `dead-letter-body`")),
+        it if it.reports
+            && it.dead_letter.as_ref().is_some_and(|it| it.as_str() == retry_stream(queue.name.as_str())) =>
+        {
+            Err(invalid("the retry stream cannot be the `dead-letter` stream, too"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,286 @@
+//! A member of a queue at one leader. Each door has one for each call or session.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use liftbridge_auth::{Authorized, Owner};
+use liftbridge_metadata_raft::Queue;
+use liftbridge_partition::{PartitionRoute, SubscriptionPlace};
+use liftbridge_queues::{
+    Handout, HandoutOutcome, Interest, MemberId, NotHeld, Parting, Place, QueueError, Settlement, Verdict, Want,
+};
+use liftbridge_types::{NAME_BYTES_MAX, Offset};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::UseQueue;
+use crate::broker::QueueCalls;
+use crate::queue_state::{Led, LedQueue, Step, Work};
+
+/// How long a request waits for the partitions to be loaded, and for a read, even if it waits for no new message.
+const LOAD_PATIENCE: Duration = Duration::from_secs(3);
+/// For how long a member that has messages reads further partitions.
+const GATHERING_TIME: Duration = Duration::from_millis(10);
+/// How long an answer waits for its write.
+pub(super) const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A member. When it is dropped, its messages have failed their tries, unless it has [left](Self::leave).
+#[derive(Debug)]
+pub struct QueueMember {
+    led: Arc<LedQueue>,
+    id: MemberId,
+    owner: Option<Owner>,
+    woken: Arc<Notify>,
+    _place: Option<SubscriptionPlace>,
+}
+
+impl QueueCalls<'_> {
+    /// Adds a member for the streams that the queue has. It counts as a subscription. Operators see its name.
+    ///
+    /// # Errors
+    /// When the queue takes no members, or the server has no room for another subscription.
+    pub fn join(self, request: &Authorized<UseQueue>, name: &str) -> Result<QueueMember, QueueError> {
+        let UseQueue(queue) = request.request();
+        self.join_as(queue, request.owner(), name, Interest::StreamsAt(queue.version), true)
+    }
+
+    /// The same for a share consumer, whose door checks the right to each partition that it
+    /// [asks for](QueueMember::read_only).
+    ///
+    /// # Errors
+    /// See [`Self::join`].
+    pub fn join_for_partitions(
+        self,
+        request: &Authorized<()>,
+        queue: &Arc<Queue>,
+        name: &str,
+    ) -> Result<QueueMember, QueueError> {
+        self.join_as(queue, request.owner(), name, Interest::Partitions([].into()), true)
+    }
+
+    pub(super) fn join_as(
+        self,
+        queue: &Arc<Queue>,
+        owner: Option<&Owner>,
+        name: &str,
+        interest: Interest,
+        takes_suspects: bool,
+    ) -> Result<QueueMember, QueueError> {
+        self.check_running()?;
+        check_takes_members(queue)?;
+        let place = self.node.replicas.host.admit_subscription(owner).map_err(QueueError::unavailable)?;
+        let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
+        let mut member = QueueMember::new(self.led(queue), name, interest, takes_suspects);
+        (member.owner, member._place) = (owner.cloned(), Some(place));
+        Ok(member)
+    }
+}
+
+pub(super) fn check_takes_members(queue: &Queue) -> Result<(), QueueError> {
+    let text =
+        || format!("the queue has `reports`, so it takes no members: read its streams and `{}.retry`", queue.name);
+    if queue.settings().reports { Err(QueueError::Invalid(text())) } else { Ok(()) }
+}
+
+impl QueueMember {
+    pub(super) fn new(led: Arc<LedQueue>, name: String, interest: Interest, takes_suspects: bool) -> Self {
+        let woken = Arc::default();
+        let id = led.change(|led| {
+            let id = led.dispatcher.join(name, interest, takes_suspects);
+            led.wakers.insert(id, Arc::clone(&woken));
+            id
+        });
+        Self { led, id, owner: None, woken, _place: None }
+    }
+
+    /// The newest version of the queue that this server uses.
+    pub fn queue(&self) -> Arc<Queue> {
+        self.led.change(|led| Arc::clone(&led.queue))
+    }
+
+    /// Makes this server use a newer version of the queue now. It would in a moment anyway.
+    pub fn follow(&self, queue: &Arc<Queue>) {
+        self.led.change(|led| led.follow(queue));
+    }
+
+    /// Lets it read the streams of a newer version of its queue.
+    pub fn read_all(&self, request: &Authorized<UseQueue>) {
+        self.led.change(|led| led.dispatcher.set_interest(self.id, Interest::StreamsAt(request.request().0.version)));
+    }
+
+    /// Lets it read only these partitions.
+    pub fn read_only(&self, places: impl IntoIterator<Item = Place>) {
+        let interest = Interest::Partitions(places.into_iter().collect());
+        self.led.change(|led| led.dispatcher.set_interest(self.id, interest));
+    }
+
+    /// Ends it, unless it has ended.
+    pub fn leave(&self, parting: Parting) {
+        self.led.change(|led| {
+            led.dispatcher.leave(self.id, parting);
+            led.wakers.remove(&self.id);
+            led.used_at = Instant::now();
+        });
+    }
+
+    /// The names of a partition that is served here.
+    pub fn route(&self, place: Place) -> Option<Arc<PartitionRoute>> {
+        self.led.change(|led| led.source(place).map(|source| Arc::clone(source.partition.route())))
+    }
+
+    /// Whether it would get a message now.
+    pub fn has_offer(&self) -> bool {
+        self.led.change(|led| led.dispatcher.offer(self.id, &[]).is_some())
+    }
+
+    /// Takes messages, and waits up to `wait` for the first. With a count of 0 it only waits. It returns early without
+    /// any when the queue has changed. Cancel safe: the messages are released.
+    ///
+    /// # Errors
+    /// When the queue is deleted, or the server stops.
+    pub async fn take(&self, want: Want, wait: Duration) -> Result<Vec<Handout>, QueueError> {
+        let (began, mut taking) = (Instant::now(), Taking { member: self, handouts: Vec::new(), left: want });
+        let is_surveyed = |led: &Led| (led.surveyed == led.queue.version || led.end.is_some()).then_some(());
+        self.led.until(began + LOAD_PATIENCE, is_surveyed).await;
+        let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_PATIENCE));
+        let mut has_looked = false;
+        while Instant::now() < end {
+            let read_ended = pin!(self.led.read_ended.notified());
+            let waits = taking.handouts.is_empty() && began.elapsed() < wait;
+            match self.led.change(|led| taking.step(led, version, waits))? {
+                None => break,
+                Some(Step::Given(handout)) => {
+                    end = end.min(Instant::now() + GATHERING_TIME);
+                    taking.add(handout);
+                }
+                Some(Step::Again) => tokio::task::consume_budget().await,
+                Some(Step::Read(read)) => {
+                    // A read from the log's tail ends at once, and needs no task.
+                    let mut reading = Box::pin(read.run(Arc::clone(&self.led), self.owner.clone()));
+                    if (&mut reading).now_or_never().is_none() {
+                        tokio::spawn(reading);
+                        let _ = timeout_at(end, read_ended).await;
+                    }
+                }
+                Some(Step::Reading) => drop(timeout_at(end, read_ended).await),
+                Some(Step::Nothing) if waits => drop(timeout_at(began + wait, self.woken.notified()).await),
+                Some(Step::Nothing) if has_looked || !taking.handouts.is_empty() => break,
+                Some(Step::Nothing) => {
+                    self.led.change(Led::note_ends);
+                    has_looked = true;
+                }
+            }
+        }
+        Ok(std::mem::take(&mut taking.handouts))
+    }
+
+    /// Why a partition that this server leads is not loaded.
+    pub(super) fn load_trouble(&self) -> Option<String> {
+        self.led.change(|led| match led.troubles.get(&Work::Loading) {
+            None if led.surveyed == 0 => Some("the queue is being loaded".to_owned()),
+            trouble => trouble.map(|trouble| trouble.text.clone()),
+        })
+    }
+
+    /// Applies the verdicts at once. The future has their outcomes when they are stored.
+    pub fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<HandoutOutcome>> + use<> {
+        settle(Arc::clone(&self.led), settlements)
+    }
+
+    /// Applies the acks of a share consumer for one partition at once. The future tells whether they are stored.
+    ///
+    /// # Errors
+    /// When the member does not hold one of the messages. Then no ack counts.
+    pub fn settle_held(
+        &self,
+        place: Place,
+        verdicts: &[(Range<Offset>, Verdict)],
+    ) -> Result<impl Future<Output = bool> + use<>, NotHeld> {
+        let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, place, verdicts))?;
+        let (led, end) = (Arc::clone(&self.led), Instant::now() + COMMIT_PATIENCE);
+        Ok(async move { led.is_saved_by(end, receipt).await })
+    }
+}
+
+pub(super) fn settle(
+    led: Arc<LedQueue>,
+    settlements: &[Settlement],
+) -> impl Future<Output = Vec<HandoutOutcome>> + use<> {
+    let settled = led.change(|led| Vec::from_iter(settlements.iter().map(|it| led.dispatcher.settle(it))));
+    let end = Instant::now() + COMMIT_PATIENCE;
+    async move {
+        let mut outcomes = Vec::with_capacity(settled.len());
+        for settled in settled {
+            outcomes
+                .push(HandoutOutcome { over: settled.over, is_in_doubt: !led.is_saved_by(end, settled.receipt).await });
+        }
+        outcomes
+    }
+}
+
+/// Gives back messages that have not reached their member.
+pub(super) fn releases(handouts: &[Handout]) -> impl Iterator<Item = Settlement> {
+    handouts.iter().flat_map(|Handout { place, offsets, serial, .. }| {
+        offsets.iter().map(|it| Settlement {
+            place: *place,
+            offsets: it.clone(),
+            serial: *serial,
+            verdict: Verdict::Release,
+        })
+    })
+}
+
+impl Drop for QueueMember {
+    fn drop(&mut self) {
+        self.leave(Parting::Vanishes);
+    }
+}
+
+/// One request for messages.
+struct Taking<'a> {
+    member: &'a QueueMember,
+    handouts: Vec<Handout>,
+    left: Want,
+}
+
+impl Taking<'_> {
+    /// `None` when the request is complete.
+    fn step(&self, led: &mut Led, version: u64, waits: bool) -> Result<Option<Step>, QueueError> {
+        led.end.clone().map_or(Ok(()), Err)?;
+        let (id, is_full) = (self.member.id, self.left.count == 0 || self.left.bytes == 0);
+        let step = match is_full {
+            _ if led.queue.version != version => return Ok(None),
+            true if !self.handouts.is_empty() || led.dispatcher.offer(id, &[]).is_some() => return Ok(None),
+            true => Step::Nothing,
+            false => led.step(id, self.left),
+        };
+        match step {
+            Step::Nothing if waits => led.dispatcher.wait(id),
+            _ => led.dispatcher.stop_waiting(id),
+        }
+        if let Step::Given(handout) = &step
+            && let Some(source) = led.source(handout.place)
+        {
+            source.replica.traffic().went_out(handout.count(), handout.batch.bytes().len() as u64);
+        }
+        Ok(Some(step))
+    }
+
+    fn add(&mut self, handout: Handout) {
+        self.left.count = self.left.count.saturating_sub(handout.count());
+        self.left.bytes = self.left.bytes.saturating_sub(handout.plain_bytes());
+        self.handouts.push(handout);
+    }
+}
+
+impl Drop for Taking<'_> {
+    fn drop(&mut self) {
+        self.member.led.change(|led| {
+            led.dispatcher.stop_waiting(self.member.id);
+            releases(&self.handouts).for_each(|release| drop(led.dispatcher.settle(&release)));
+        });
+    }
+}

@@ -1,0 +1,288 @@
+//! Lists the dead letters of a queue, and replays them. A replay opens the originals again in this queue only, so other
+//! queues and subscribers see nothing. Each call reads a bounded part of the dead letter stream.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::Record;
+use liftbridge_metadata_raft::Queue;
+use liftbridge_partition::{Isolation, PartitionRoute, StartPosition};
+use liftbridge_queues::{
+    DeadLetter, Head, Original, PartitionChange, Place, QueueError, Reason, Replays, RetryMark, State, StateId,
+    StoreAction, retry_stream, revived,
+};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
+
+use super::named_streams;
+use crate::broker::QueueCalls;
+use crate::requests::{Fetch, FetchGoal, Fetched};
+use crate::streams::{LocalPartition, LocalStream};
+
+/// How long a call waits for letters that are on their way from the archive.
+const ARCHIVE_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Read a part of the dead letters of a queue.
+#[derive(Clone, Debug)]
+pub struct ReadDeadLetters {
+    /// The queue.
+    pub queue: Arc<Queue>,
+    /// Which letters count.
+    pub filter: DeadLetterFilter,
+    /// Where to go on.
+    pub from: DeadLetterPlace,
+}
+
+/// Give the messages of those letters to their queue again.
+#[derive(Clone, Debug)]
+pub struct Replay {
+    /// The letters.
+    pub letters: ReadDeadLetters,
+    /// Whether a letter whose original is gone is published to the original's stream, for all readers.
+    pub publishes: bool,
+}
+
+/// Which dead letters count. `None` = any.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeadLetterFilter {
+    /// Their reason.
+    pub reason: Option<Reason>,
+    /// The earliest time at which they were stored.
+    pub since: Option<Timestamp>,
+    /// Their partition of the dead letter stream.
+    pub partition: Option<i32>,
+    /// Their offset there.
+    pub offset: Option<Offset>,
+    /// Whether those count that were replayed before.
+    pub with_replayed: bool,
+}
+
+/// A place in the dead letter stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeadLetterPlace {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The offset.
+    pub offset: Offset,
+    /// The end of the partition when the calls reached it. So a replay ends while its messages die again.
+    pub end: Option<Offset>,
+}
+
+/// One dead letter.
+#[derive(Clone, Debug)]
+pub struct FoundLetter {
+    /// Its partition.
+    pub route: Arc<PartitionRoute>,
+    /// It as a message.
+    pub record: Record,
+    /// What its headers say.
+    pub letter: DeadLetter,
+    /// Whether it was replayed before.
+    pub is_replayed: bool,
+}
+
+/// The result of one call.
+#[derive(Clone, Debug, Default)]
+pub struct DeadLetters {
+    /// The letters that count. After a replay: those whose original is gone, and that were not published.
+    pub letters: Vec<FoundLetter>,
+    /// How many were given to the queue again.
+    pub replayed_count: u64,
+    /// How many were published again.
+    pub published_count: u64,
+    /// `None` at the end.
+    pub next: Option<DeadLetterPlace>,
+}
+
+/// One read of the dead letter stream.
+struct Scan {
+    replays: Replays,
+    span: std::ops::Range<Offset>,
+    /// The letters of the queue in `span` that wait for a replay, whether they count or not.
+    waiting: BTreeSet<Offset>,
+    found: DeadLetters,
+}
+
+impl QueueCalls<'_> {
+    /// Lists dead letters.
+    ///
+    /// # Errors
+    /// When the queue has no dead letter stream, or that cannot be read.
+    pub async fn dead_letters(self, request: Authorized<ReadDeadLetters>) -> Result<DeadLetters, QueueError> {
+        Ok(self.scan(request.request(), StoreAction::Read).await?.found)
+    }
+
+    /// Replays dead letters. A call that fails can be repeated.
+    ///
+    /// # Errors
+    /// As for [`Self::dead_letters`], and when a partition has no room for more open messages.
+    pub async fn replay(self, request: Authorized<Replay>) -> Result<DeadLetters, QueueError> {
+        let Replay { letters: request, publishes } = request.into_request();
+        let Scan { mut replays, span, mut waiting, mut found } = self.scan(&request, StoreAction::Load).await?;
+        let (queue, letters) = (&*request.queue, std::mem::take(&mut found.letters));
+        let gone = if queue.settings().reports {
+            self.retry(queue, &letters).await?
+        } else {
+            self.reopen(queue, &letters).await?
+        };
+        let mut copies = Vec::new();
+        for letter in letters {
+            let (offset, origin) = (letter.record.offset, &letter.letter.origin);
+            let may_publish = publishes && letter.letter.has_body && named_streams(queue).any(|it| it == origin.stream);
+            match self.node.replicas.streams.get(&origin.stream).filter(|_| may_publish) {
+                _ if !gone.contains(&offset) => found.replayed_count += 1,
+                Some(stream) => {
+                    let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
+                    copies.push(
+                        self.publish_copy(
+                            &origin.stream,
+                            partition,
+                            revived(&letter.record, &self.copy_id(queue, &letter)),
+                        )
+                        .await,
+                    );
+                    found.published_count += 1;
+                }
+                None => {
+                    found.letters.push(letter);
+                    continue;
+                }
+            }
+            waiting.remove(&offset);
+        }
+        try_join_all(copies).await.map_err(QueueError::Unavailable)?;
+        replays.note(&span, &waiting);
+        let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
+        if saved.states.is_empty() {
+            Err(QueueError::unavailable("another replay of the queue is running"))
+        } else {
+            Ok(found)
+        }
+    }
+
+    /// A repeated call gives the same id. A letter that is replayed on purpose once more gets another one.
+    fn copy_id(self, queue: &Queue, FoundLetter { route, record, is_replayed, .. }: &FoundLetter) -> String {
+        let time = if *is_replayed { self.node.replicas.clock.now() } else { record.time };
+        format!("{}.replay.{}.{}.{}", queue.id, route.partition, record.offset, time.as_nanos())
+    }
+
+    /// Opens the originals. Returns the offsets of the letters whose original is gone.
+    async fn reopen(self, queue: &Queue, letters: &[FoundLetter]) -> Result<BTreeSet<Offset>, QueueError> {
+        let (mut gone, mut by_place) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+        for FoundLetter { record, letter: DeadLetter { origin, .. }, .. } in letters {
+            let stream =
+                self.node.replicas.streams.get(&origin.stream).filter(|it| queue.streams.contains_key(&it.name));
+            match stream.filter(|stream| stream.partition(origin.partition).is_some()) {
+                Some(stream) => {
+                    let own = by_place.entry(Place { stream: stream.id, partition: origin.partition }).or_default();
+                    own.push((record.offset, Original { offset: origin.offset, time: origin.time }));
+                }
+                None => drop(gone.insert(record.offset)),
+            }
+        }
+        let reopen = |(place, own): (Place, Vec<(Offset, Original)>)| async move {
+            let change = PartitionChange::Reopen(own.iter().map(|(_, original)| *original).collect());
+            let missing = BTreeSet::from_iter(self.change_partition(queue, place, change).await?.gone);
+            Ok::<_, QueueError>(own.into_iter().filter(move |(_, it)| missing.contains(it)).map(|(letter, _)| letter))
+        };
+        gone.extend(try_join_all(by_place.into_iter().map(reopen)).await?.into_iter().flatten());
+        Ok(gone)
+    }
+
+    /// Copies the letters to the retry stream. Returns the offsets of those that are about a wrong report.
+    async fn retry(self, queue: &Queue, letters: &[FoundLetter]) -> Result<BTreeSet<Offset>, QueueError> {
+        let (target, mut copies) = (retry_stream(queue.name.as_str()), Vec::new());
+        let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
+        for found in right {
+            let copy = RetryMark { origin: found.letter.origin.clone(), tries: 1 }
+                .copy_of(&found.record, &self.copy_id(queue, found));
+            copies.push(self.copy_to(queue, &target, copy).await);
+        }
+        try_join_all(copies).await.map_err(QueueError::Unavailable)?;
+        Ok(wrong.iter().map(|found| found.record.offset).collect())
+    }
+
+    async fn scan(
+        self,
+        ReadDeadLetters { queue, filter, from }: &ReadDeadLetters,
+        action: StoreAction,
+    ) -> Result<Scan, QueueError> {
+        let no_target = || QueueError::Invalid("the queue drops failed messages: set `dead-letter`".to_owned());
+        let target = queue.settings().dead_letter.as_ref().ok_or_else(no_target)?;
+        let stream =
+            self.node.replicas.streams.get(target.as_str()).ok_or_else(|| QueueError::NoStream(target.to_string()))?;
+        let partition =
+            stream.partition(from.partition).ok_or_else(|| QueueError::Invalid("`from` is no partition".to_owned()))?;
+        let replays = self.replays(queue, Place { stream: stream.id, partition: from.partition }, action).await?;
+        let mut start = from.offset.max(filter.offset.unwrap_or_default());
+        // A replay notes each letter that it passes.
+        start = if action == StoreAction::Load { start.min(replays.reach()) } else { start };
+        start = if filter.with_replayed { start } else { replays.next_waiting(start) };
+        let is_wanted = filter.partition.is_none_or(|wanted| wanted == from.partition.to_wire());
+        let Fetched { records, next, high_watermark, .. } =
+            if is_wanted { self.read_letters(&stream, partition, start).await? } else { Fetched::default() };
+        let end = from.end.unwrap_or(high_watermark).min(filter.offset.map_or(Offset::MAX, Offset::next));
+        let span = start..next.min(end).max(start);
+        let (mut waiting, mut found) = (BTreeSet::new(), DeadLetters::default());
+        for record in records.into_iter().filter(|record| span.contains(&record.offset)) {
+            let Some(letter) = DeadLetter::of(&record).filter(|it| it.queue == queue.name.as_str()) else { continue };
+            let is_replayed = replays.next_waiting(record.offset) != record.offset;
+            waiting.extend((!is_replayed).then_some(record.offset));
+            if filter.passes(&record, &letter) && (filter.with_replayed || !is_replayed) {
+                found.letters.push(FoundLetter { route: Arc::clone(partition.route()), record, letter, is_replayed });
+            }
+        }
+        let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
+        found.next = match span.end < end.min(high_watermark) {
+            true => Some(DeadLetterPlace { offset: span.end, end: Some(end), ..*from }),
+            false => later.map(|partition| DeadLetterPlace { partition, ..DeadLetterPlace::default() }),
+        };
+        Ok(Scan { replays, span, waiting, found })
+    }
+
+    async fn replays(self, queue: &Queue, place: Place, action: StoreAction) -> Result<Replays, QueueError> {
+        let id = StateId { queue: queue.id, generation: StateId::REPLAYS, place };
+        let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
+        let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;
+        if answer.is_full && action == StoreAction::Load {
+            return Err(QueueError::Full("the memory for queues is full: see `limits.queues.bytes`".to_owned()));
+        }
+        Ok(Replays::new(answer.states.pop().unwrap_or(new)))
+    }
+
+    async fn read_letters(
+        self,
+        stream: &LocalStream,
+        partition: &LocalPartition,
+        start: Offset,
+    ) -> Result<Fetched, QueueError> {
+        let fetch = async |goal| {
+            let (partition, start) =
+                (partition.route().partition, StartPosition::Offset(liftbridge_commitlog::kafka_offset(start)));
+            let (name, isolation) = (stream.name.clone(), Isolation::ReadCommitted);
+            let fetch = Fetch { stream: name, stream_id: stream.id, partition, start, isolation, goal };
+            let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
+            fetched.map_err(|error| QueueError::unavailable(format_args!("`{}` cannot be read: {error}", stream.name)))
+        };
+        let fetched = fetch(FetchGoal::Records).await?;
+        if fetched.is_damaged {
+            let (start, end) = (fetched.start, fetched.next);
+            let text =
+                format!("offsets {start} to {end} of `{}` are damaged: repair or truncate the stream", stream.name);
+            return Err(QueueError::Unavailable(text));
+        }
+        if fetched.next <= start && start < fetched.high_watermark {
+            fetch(FetchGoal::Wait(ARCHIVE_PATIENCE)).await?;
+        }
+        Ok(fetched)
+    }
+}
+
+impl DeadLetterFilter {
+    fn passes(&self, record: &Record, letter: &DeadLetter) -> bool {
+        self.reason.is_none_or(|reason| reason == letter.reason)
+            && self.since.is_none_or(|since| since <= record.time)
+            && self.offset.is_none_or(|offset| offset == record.offset)
+    }
+}

@@ -1,0 +1,155 @@
+//! Retries for ordinary subscribers. They publish a report about each failure. The server is the only member of a queue
+//! on those reports: it lets a report wait, copies the reported message, and acknowledges the report.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::Record;
+use liftbridge_metadata_raft::Queue;
+use liftbridge_partition::StartPosition;
+use liftbridge_queues::{
+    DeadLetter, Handout, Interest, Origin, Reason, Report, RetryMark, Settlement, Verdict, Want, retry_delay,
+    retry_stream,
+};
+use liftbridge_types::{Offset, PartitionId};
+
+use super::copying::FAILURE_PAUSE;
+use super::member::QueueMember;
+use super::named_streams;
+use crate::broker::QueueCalls;
+use crate::queue_state::{LedQueue, Work, isolation_of};
+use crate::requests::{Fetch, FetchGoal};
+
+/// So many reports are taken together, and so many of them are handled at once.
+const WANT: Want = Want { count: 256, bytes: 1024 * 1024, takes_whole_batches: false };
+const AT_ONCE: usize = 32;
+/// A new leader may not know yet that a message is committed. After this time, a report about it is wrong.
+const COMMIT_DOUBT: Duration = Duration::from_secs(10);
+/// The pause while a message is on its way from the archive, or may not be committed yet.
+const READ_PAUSE: Duration = Duration::from_millis(250);
+
+/// Why a report is not done.
+enum Unhandled {
+    /// It has to wait this long.
+    Waits(Duration),
+    /// It has to wait, and operators have to know why.
+    Fails(String),
+    /// It is wrong, and becomes a dead letter.
+    Wrong(String),
+}
+
+/// What a report that is done has come to.
+enum Handled {
+    Retried,
+    Dead(Reason),
+}
+
+impl QueueCalls<'_> {
+    pub(super) async fn handle_reports(self, led: &Arc<LedQueue>) -> Infallible {
+        if !led.change(|it| it.queue.settings().reports) {
+            return std::future::pending().await;
+        }
+        let member = QueueMember::new(Arc::clone(led), "the server".to_owned(), Interest::StreamsAt(u64::MAX), true);
+        // This member ends only with the task.
+        while let Ok(handouts) = member.take(WANT, FAILURE_PAUSE * 2).await {
+            let queue = member.queue();
+            let reports = handouts.iter().flat_map(|it| it.batch.records().flatten().map(move |record| (it, record)));
+            let handling =
+                Vec::from_iter(reports.map(|(handout, record)| self.settle_report(led, &queue, handout, record)));
+            let troubles: Vec<_> = stream::iter(handling).buffered(AT_ONCE).collect().await;
+            led.change(|it| it.note(Work::Reports, troubles.into_iter().flatten().next()));
+        }
+        std::future::pending().await
+    }
+
+    /// Returns a trouble for operators.
+    async fn settle_report(self, led: &LedQueue, queue: &Queue, handout: &Handout, report: Record) -> Option<String> {
+        let later = |delay| Verdict::Retry { error: String::new(), delay: Some(delay) };
+        let handled = self.handle(queue, &report).await;
+        let verdict = match &handled {
+            Ok(_) => Verdict::Ack,
+            Err(Unhandled::Waits(delay)) => later(*delay),
+            Err(Unhandled::Fails(_)) => later(FAILURE_PAUSE),
+            Err(Unhandled::Wrong(error)) => Verdict::Reject { error: error.clone(), reason: Reason::Report },
+        };
+        let (place, offsets) = (handout.place, report.offset..report.offset.next());
+        led.change(|it| {
+            let counts =
+                it.dispatcher.settle(&Settlement { place, offsets, serial: handout.serial, verdict }).over.is_empty();
+            if let Some(Handled::Dead(reason)) = handled.as_ref().ok().filter(|_| counts) {
+                it.dispatcher.count_death(place, *reason);
+            }
+        });
+        if let Err(Unhandled::Fails(trouble)) = handled { Some(trouble) } else { None }
+    }
+
+    async fn handle(self, queue: &Queue, record: &Record) -> Result<Handled, Unhandled> {
+        let (report, settings) = (Report::parse(&record.value).map_err(Unhandled::Wrong)?, queue.settings());
+        let (retries, age) = (retry_stream(queue.name.as_str()), self.node.replicas.clock.now().since(record.time));
+        let (reported, message) = self.reported(queue, &report, age).await?;
+        // Two reports about one message give one copy.
+        let id = format!("{}.{}.{}.{}", queue.id, reported.stream_id, reported.partition, reported.offset);
+        let RetryMark { origin, tries } = RetryMark::of(&message)
+            .filter(|_| report.stream == retries)
+            .unwrap_or(RetryMark { origin: reported, tries: 1 });
+        if !report.is_final && tries < settings.tries {
+            let delay = retry_delay(settings, tries, origin.offset);
+            if age < delay {
+                return Err(Unhandled::Waits(delay - age));
+            }
+            let copy = RetryMark { origin, tries: tries + 1 }.copy_of(&message, &id);
+            return self
+                .copy_to(queue, &retries, copy)
+                .await
+                .await
+                .map(|()| Handled::Retried)
+                .map_err(Unhandled::Fails);
+        }
+        let reason = if report.is_final { Reason::Rejected } else { Reason::Tries };
+        if let Some(target) = &settings.dead_letter {
+            let letter = DeadLetter {
+                queue: queue.name.to_string(),
+                origin,
+                tries,
+                reason,
+                error: report.error,
+                has_body: true,
+            };
+            self.copy_to(queue, target.as_str(), letter.copy_of(&message, &id))
+                .await
+                .await
+                .map_err(Unhandled::Fails)?;
+        }
+        Ok(Handled::Dead(reason))
+    }
+
+    /// The message that a report of this age names, and its place.
+    async fn reported(self, queue: &Queue, report: &Report, age: Duration) -> Result<(Origin, Record), Unhandled> {
+        let Report { stream: name, partition, offset, .. } = report;
+        if !named_streams(queue).any(|stream| stream == name) && *name != retry_stream(queue.name.as_str()) {
+            let shown = name[..name.floor_char_boundary(200)].escape_debug();
+            return Err(Unhandled::Wrong(format!("`{shown}` is no stream of the queue")));
+        }
+        let missing =
+            || Unhandled::Wrong(format!("`{name}` has no message at offset {offset} of partition {partition}"));
+        let stream = self.node.replicas.streams.get(name).ok_or_else(missing)?;
+        let partition =
+            PartitionId::new(*partition).filter(|id| stream.partition(*id).is_some()).ok_or_else(missing)?;
+        let (start, offset) =
+            (StartPosition::Offset(i64::try_from(*offset).map_err(|_| missing())?), Offset::new(*offset));
+        let (stream_id, isolation) = (stream.id, isolation_of(queue));
+        let fetch =
+            Fetch { stream: stream.name.clone(), stream_id, partition, start, isolation, goal: FetchGoal::Records };
+        let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
+        let fetched = fetched.map_err(|error| Unhandled::Fails(format!("`{name}` cannot be read: {error}")))?;
+        match fetched.records.into_iter().find(|record| record.offset == offset) {
+            Some(it) => Ok((Origin { stream: name.clone(), stream_id, partition, offset, time: it.time }, it)),
+            None if fetched.is_damaged => Err(Unhandled::Fails(format!("offset {offset} of `{name}` is damaged"))),
+            None if fetched.next > offset || offset >= fetched.high_watermark && age >= COMMIT_DOUBT => Err(missing()),
+            None => Err(Unhandled::Waits(READ_PAUSE)),
+        }
+    }
+}

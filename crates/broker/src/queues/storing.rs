@@ -1,0 +1,172 @@
+//! The way to the states in `__queues`, and the upkeep of those that this server keeps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_keeper::{Holdings, KeeperError, Shard};
+use liftbridge_queues::{
+    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
+};
+use liftbridge_types::{PartitionId, SyncPolicy};
+use tokio::task::JoinSet;
+
+use super::changing::QUEUE_NAMES;
+use crate::broker::{Broker, QueueCalls};
+use crate::node::Node;
+use crate::own_streams::NoTable;
+use crate::streams::{QUEUES, definition_of};
+
+const TICK: Duration = Duration::from_millis(500);
+/// The ticks between two looks for dead letters that wait, and for the states of deleted queues and streams.
+const SWEEP_TICKS: u64 = 4;
+/// With less room than this, the queues of an owner open no more messages.
+const ROOM_MIN: u64 = 1024;
+
+fn unavailable(error: KeeperError) -> QueueError {
+    QueueError::unavailable(format_args!("`{}` is not available: {error}", QUEUES.name))
+}
+
+impl QueueCalls<'_> {
+    /// Creates `__queues` when the first queue needs it.
+    pub(crate) async fn make_store(self) -> Result<(), QueueError> {
+        let mut definition = definition_of(QUEUES, self.node.replicas.clock.now());
+        // An ack that a power cut takes back would bring its message again.
+        definition.overrides.sync = Some(SyncPolicy::Commit);
+        self.broker.own_streams().make_table(definition).await.map(drop).map_err(|error| match error {
+            NoTable::Taken => {
+                QueueError::Invalid("a user's stream has the name `__queues`: delete it first".to_owned())
+            }
+            NoTable::NotYet => QueueError::unavailable("the stream `__queues` cannot be created now"),
+        })
+    }
+
+    /// Makes a request to the store that has the states of a queue, on whichever server that is.
+    pub(crate) async fn ask_store(
+        self,
+        queue: u64,
+        action: StoreAction,
+        states: Vec<State>,
+    ) -> Result<StoreAnswer, QueueError> {
+        let keeper = self.broker.own_streams().keeper_of(QUEUES, home_of(queue));
+        let keeper = keeper.ok_or_else(|| QueueError::unavailable(format_args!("`{}` has no leader", QUEUES.name)))?;
+        self.node.member.ask(&keeper, StoreCall { queue, action, states }).await.map_err(QueueError::unavailable)?
+    }
+
+    /// The same on the store's server.
+    pub(crate) async fn store_here(
+        self,
+        StoreCall { queue, action, states }: StoreCall,
+    ) -> Result<StoreAnswer, QueueError> {
+        let owner = self.known_elsewhere(queue, queue).await?.owner.clone();
+        let is_full = self.node.queues.memory.room(owner.as_ref()) < ROOM_MIN;
+        let answer = |store: &mut Store| {
+            let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };
+            answer.states.extend(states.iter().filter(|it| it.head.id.queue == queue).filter_map(
+                |state| match action {
+                    StoreAction::Load => store.load(state.head, owner.as_ref(), !is_full),
+                    StoreAction::Save => store.save(state).then(|| State { head: state.head, pages: Vec::new() }),
+                    StoreAction::Read | StoreAction::Describe => store.read(state.head.id),
+                },
+            ));
+            if action == StoreAction::Describe {
+                answer.progress = store.progress(queue);
+            }
+            answer
+        };
+        self.store(home_of(queue)).await?.with(answer).await.map_err(unavailable)
+    }
+
+    pub(super) async fn store(self, partition: PartitionId) -> Result<Arc<Shard<Store>>, QueueError> {
+        self.broker.own_streams().kept(&self.node.keepers.queues, QUEUES, partition).await.map_err(unavailable)
+    }
+
+    /// The partitions of `__queues` that this server leads.
+    pub(super) fn led_stores(self) -> impl Iterator<Item = PartitionId> {
+        let is_led =
+            move |id: &PartitionId| self.broker.own_streams().keeper_of(QUEUES, *id).as_ref() == Some(self.broker.id());
+        (0..QUEUES.partitions).filter_map(PartitionId::new).filter(is_led)
+    }
+
+    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait.
+    async fn sweep(self, partition: PartitionId, has_changed: bool) -> Result<(), QueueError> {
+        let store = self.store(partition).await?;
+        let look = |store: &mut Store| {
+            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
+        };
+        let ((mut ids, leaving), _) = store.apply(look).await.map_err(unavailable)?;
+        ids.retain(|id| self.is_deleted(*id));
+        if !ids.is_empty() {
+            store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
+        }
+        let leaders =
+            BTreeSet::from_iter(leaving.iter().filter_map(|id| Some((self.leader_of(id.place).ok()?, id.queue))));
+        join_all(
+            leaders
+                .iter()
+                .map(|(leader, queue)| self.node.member.ask(leader, AskProgress { queue: *queue, wakes: true })),
+        )
+        .await;
+        Ok(())
+    }
+
+    /// Each id is an index of the metadata log, so what is merely new here does not count.
+    fn is_deleted(self, StateId { queue, generation, place }: StateId) -> bool {
+        if self.node.member.agreement.carried_out().get() < queue.max(generation).max(place.stream.get()) {
+            return false;
+        }
+        let Some((queue, stream)) = self.with_id(queue).zip(self.node.replicas.streams.get_by_id(place.stream)) else {
+            return true;
+        };
+        generation != StateId::REPLAYS && queue.streams.get(&stream.name).is_none_or(|it| it.generation != generation)
+    }
+}
+
+/// Does what queues need without a request, until the node is dropped.
+pub(crate) async fn keep_states(node: Weak<Node>) {
+    watch_tables(&node);
+    let (mut sweeping, mut swept) = (JoinSet::new(), BTreeMap::new());
+    for tick in 1.. {
+        let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
+        let (queues, mut stored) = (broker.queues(), Holdings::default());
+        broker.node.keepers.queues.look(|store| store.holdings().clone()).values().for_each(|it| stored.add_all(it));
+        broker.node.queues.memory.note_stored(stored);
+        if tick % SWEEP_TICKS != 0 || !broker.node.member.has_opened() {
+            continue;
+        }
+        for queue in queues.all().iter().filter(|queue| queue.settings().reports) {
+            if queues.leaders_of(queue).contains_key(&Some(broker.id().clone())) {
+                queues.led(queue);
+            }
+        }
+        // A sweep looks at all states again if the metadata has changed since the last one that has succeeded.
+        while let Some(ended) = sweeping.try_join_next() {
+            swept.extend(ended.ok().flatten());
+        }
+        let index = broker.node.member.agreement.carried_out();
+        for partition in queues.led_stores().filter(|_| sweeping.is_empty()).collect::<Vec<_>>() {
+            let (broker, has_changed) = (broker.clone(), swept.get(&partition) != Some(&index));
+            sweeping.spawn(async move {
+                broker.queues().sweep(partition, has_changed).await.ok().map(|()| (partition, index))
+            });
+        }
+    }
+}
+
+fn watch_tables(node: &Weak<Node>) {
+    let (Some(strong), [for_memory, for_names]) = (node.upgrade(), [(); 2].map(|()| Weak::clone(node))) else { return };
+    // This replaces the look of the keeper, which knows only its own part.
+    strong
+        .shared_tables
+        .watch(&MEMORY, move || Vec::from_iter(for_memory.upgrade().map(|it| it.queues.memory.table_use())));
+    strong.shared_tables.watch(&QUEUE_NAMES, move || {
+        // All servers know the table, and only the controller shows it.
+        let node = for_names.upgrade().filter(|node| node.member.controller().as_ref() == Some(&node.member.id));
+        Vec::from_iter(node.map(|node| {
+            let state = node.member.metadata.state();
+            let owner = state.queues().largest_owner();
+            liftbridge_keeper::TableUse { share: state.queues().share(owner), owner: owner.cloned() }
+        }))
+    });
+}

@@ -1,0 +1,238 @@
+//! Takes and settles messages at any server, for members without a connection. Only the lock frees their messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{join_all, select_ok};
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::Record;
+use liftbridge_partition::PartitionRoute;
+use liftbridge_queues::{
+    Handout, HandoutOutcome, Interest, Parting, QueueError, SettleTickets, Settlement, Take, Ticket, Verdict, Want,
+};
+use liftbridge_types::BrokerId;
+use tokio::time::Instant;
+
+use super::UseQueue;
+use super::member::{check_takes_members, releases, settle};
+use crate::broker::{Broker, QueueCalls};
+
+/// The most messages of one take, and its longest wait.
+pub const TAKE_MESSAGES_MAX: u32 = 1000;
+/// See [`TAKE_MESSAGES_MAX`].
+pub const TAKE_WAIT_MAX: Duration = Duration::from_mins(1);
+/// The most tickets of one request.
+pub const SETTLE_TICKETS_MAX: usize = 10_000;
+/// A take ends once it has about this many bytes. Existing clients read answers of up to 4 MiB.
+const TAKE_BYTES_MAX: usize = 512 * 1024;
+/// A wait is split into rounds of this length, because the leaders may change.
+const ROUND: Duration = Duration::from_secs(1);
+/// The pause after a round in which no leader has answered.
+const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+
+/// A message for a member without a connection.
+#[derive(Clone, Debug)]
+pub struct TakenMessage {
+    /// What settles it.
+    pub ticket: Ticket,
+    /// The number of this try, from 1.
+    pub tries: u16,
+    /// Its partition.
+    pub route: Arc<PartitionRoute>,
+    /// The message.
+    pub record: Record,
+}
+
+/// What has become of the verdict for one ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettleResult {
+    /// It is stored.
+    Ok,
+    /// The ticket no longer counts.
+    Over,
+    /// It may or may not count. The member can send it again.
+    Unavailable,
+}
+
+/// The messages of a take so far. They are released if the client leaves before its answer.
+struct Gathered {
+    broker: Broker,
+    queue: u64,
+    handouts: Vec<Handout>,
+}
+
+impl Drop for Gathered {
+    fn drop(&mut self) {
+        let (broker, queue, settlements) = (self.broker.clone(), self.queue, Vec::from_iter(releases(&self.handouts)));
+        if !settlements.is_empty() {
+            self.broker.node.runtime.spawn(async move { broker.queues().settle_at_leaders(queue, settlements).await });
+        }
+    }
+}
+
+impl QueueCalls<'_> {
+    /// Takes up to `limit` messages from all leaders together, and waits up to `wait` for the first. Returns early
+    /// without any if the queue has changed: the caller has to check its client's rights again.
+    ///
+    /// # Errors
+    /// When no leader can give messages.
+    pub async fn take(
+        self,
+        request: &Authorized<UseQueue>,
+        limit: u32,
+        wait: Duration,
+    ) -> Result<Vec<TakenMessage>, QueueError> {
+        let (UseQueue(queue), end) = (request.request(), Instant::now() + wait.min(TAKE_WAIT_MAX));
+        check_takes_members(queue)?;
+        let (owner, limit) = (request.owner().cloned(), limit.clamp(1, TAKE_MESSAGES_MAX).into());
+        let (bytes_max, wait) = (TAKE_BYTES_MAX, Duration::ZERO);
+        let take = Take { queue: queue.id, version: queue.version, owner, limit, bytes_max, wait, holds_others: false };
+        let mut gathered = Gathered { broker: self.broker.clone(), queue: queue.id, handouts: Vec::new() };
+        loop {
+            let (all, round) = (self.leaders_of(queue), ROUND.min(end.saturating_duration_since(Instant::now())));
+            let (mut leaders, has_partitions) = (Vec::from_iter(all.keys().flatten().cloned()), !all.is_empty());
+            let turn = self.node.queues.take_count.fetch_add(1, Ordering::Relaxed).checked_rem(leaders.len());
+            leaders.rotate_left(turn.unwrap_or(0));
+            // A single leader can wait with the take itself. Several would give more than the limit.
+            let first_wait = if leaders.len() == 1 { round } else { Duration::ZERO };
+            let asked =
+                self.ask_in_turn(&leaders, Take { wait: first_wait, ..take.clone() }, &mut gathered.handouts).await;
+            if !gathered.handouts.is_empty() {
+                let messages = self.messages_of(queue.id, &gathered.handouts)?;
+                gathered.handouts.clear();
+                return Ok(messages);
+            }
+            self.check_running()?;
+            match asked {
+                _ if self.with_id(queue.id).is_none_or(|present| present.version != queue.version) => {
+                    return Ok(Vec::new());
+                }
+                Err(error) if has_partitions && Instant::now() >= end => return Err(error),
+                _ if Instant::now() >= end => return Ok(Vec::new()),
+                Err(_) => tokio::time::sleep(FAILURE_PAUSE.min(round)).await,
+                Ok(()) if leaders.len() == 1 => {}
+                Ok(()) => {
+                    let wait = |leader| Box::pin(self.take_at(leader, Take { limit: 0, wait: round, ..take.clone() }));
+                    if select_ok(leaders.iter().map(wait)).await.is_err() {
+                        tokio::time::sleep(FAILURE_PAUSE.min(round)).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Fails if no leader has answered.
+    async fn ask_in_turn(
+        self,
+        leaders: &[BrokerId],
+        mut take: Take,
+        handouts: &mut Vec<Handout>,
+    ) -> Result<(), QueueError> {
+        let mut result = Err(QueueError::unavailable("no partition of the queue has a leader"));
+        for leader in leaders {
+            let answer = self.take_at(leader, take.clone()).await;
+            result = result.or(answer.as_ref().map(drop).map_err(Clone::clone));
+            for handout in answer.unwrap_or_default() {
+                take.limit = if handout.is_alone { 0 } else { take.limit.saturating_sub(handout.count()) };
+                (take.bytes_max, take.holds_others) = (take.bytes_max.saturating_sub(handout.plain_bytes()), true);
+                handouts.push(handout);
+            }
+            if take.limit == 0 || take.bytes_max == 0 {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn take_at(self, leader: &BrokerId, take: Take) -> Result<Vec<Handout>, QueueError> {
+        self.node.member.ask(leader, take).await.map_err(QueueError::unavailable)?
+    }
+
+    pub(crate) async fn take_here(self, take: Take) -> Result<Vec<Handout>, QueueError> {
+        let (queue, owner) = (self.known_elsewhere(take.queue, take.version).await?, take.owner.as_ref());
+        let name = owner.map_or_else(String::new, |owner| format!("{} (waits in a call)", owner.as_str()));
+        let member = self.join_as(&queue, owner, &name, Interest::StreamsAt(take.version), !take.holds_others)?;
+        let want = Want { count: take.limit, bytes: take.bytes_max, takes_whole_batches: false };
+        let handouts = member.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
+        let trouble = member.load_trouble().filter(|_| handouts.is_empty());
+        member.leave(Parting::KeepsLocks);
+        trouble.map_or(Ok(handouts), |trouble| Err(QueueError::Unavailable(trouble)))
+    }
+
+    fn messages_of(self, queue: u64, handouts: &[Handout]) -> Result<Vec<TakenMessage>, QueueError> {
+        let mut messages = Vec::new();
+        for &Handout { place, ref batch, tries, serial, .. } in handouts {
+            let stream = self.node.replicas.streams.get_by_id(place.stream);
+            let partition = stream.as_ref().and_then(|stream| stream.partition(place.partition));
+            let route = partition.ok_or_else(|| QueueError::unavailable("a stream of the queue has changed"))?.route();
+            for record in batch.records() {
+                let record = record.map_err(QueueError::unavailable)?;
+                let ticket = Ticket { queue, place, offset: record.offset, serial };
+                messages.push(TakenMessage { ticket, tries, route: Arc::clone(route), record });
+            }
+        }
+        Ok(messages)
+    }
+
+    /// Hands verdicts to the leaders, and waits until they are stored.
+    ///
+    /// # Errors
+    /// When there are too many, or a ticket is one of another queue. Then no verdict counts.
+    pub async fn settle(
+        self,
+        request: &Authorized<UseQueue>,
+        verdicts: Vec<(Ticket, Verdict)>,
+    ) -> Result<Vec<SettleResult>, QueueError> {
+        let UseQueue(queue) = request.request();
+        check_takes_members(queue)?;
+        if verdicts.len() > SETTLE_TICKETS_MAX {
+            return Err(QueueError::Invalid(format!("one request settles at most {SETTLE_TICKETS_MAX} tickets")));
+        }
+        if let Some((ticket, _)) = verdicts.iter().find(|(ticket, _)| ticket.queue != queue.id) {
+            return Err(QueueError::Invalid(format!("`{ticket}` is a ticket of another queue")));
+        }
+        let settlements = verdicts.into_iter().map(|(ticket, verdict)| Settlement::of(ticket, verdict));
+        Ok(self.settle_at_leaders(queue.id, settlements.collect()).await)
+    }
+
+    async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<SettleResult> {
+        let (mut results, mut by_leader) =
+            (vec![SettleResult::Unavailable; settlements.len()], BTreeMap::<_, Vec<_>>::new());
+        for (position, settlement) in settlements.into_iter().enumerate() {
+            let Settlement { place, .. } = settlement;
+            // The id of a stream is the index of its creation.
+            let is_known = self.node.member.agreement.carried_out().get() >= place.stream.get();
+            match self.leader_of(place) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((position, settlement)),
+                Err(_) if is_known && self.node.replicas.streams.get_by_id(place.stream).is_none() => {
+                    results[position] = SettleResult::Over;
+                }
+                Err(_) => {}
+            }
+        }
+        let calls = by_leader.into_iter().map(|(leader, own)| async move {
+            let (positions, settlements): (Vec<_>, _) = own.into_iter().unzip();
+            let answer = self.node.member.ask(&leader, SettleTickets { queue, settlements }).await;
+            positions.into_iter().zip(answer.unwrap_or_default())
+        });
+        for (position, HandoutOutcome { over, is_in_doubt }) in join_all(calls).await.into_iter().flatten() {
+            results[position] = match is_in_doubt {
+                true => SettleResult::Unavailable,
+                false if over.is_empty() => SettleResult::Ok,
+                false => SettleResult::Over,
+            };
+        }
+        results
+    }
+
+    /// A queue that is not loaded has no ticket that counts.
+    pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<HandoutOutcome> {
+        let over = |it: Settlement| HandoutOutcome { over: vec![it.offsets], is_in_doubt: false };
+        match self.node.queues.get(queue) {
+            Some(led) => settle(led, &settlements).await,
+            None => settlements.into_iter().map(over).collect(),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! One message that a member holds, and the answer to its outcome.
+
+use std::fmt::Display;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use liftbridge_proto::v1::QueueOutcome;
+use liftbridge_types::{Offset, QueueSettings};
+
+use super::desk::{Answer, Handout, Outcome};
+use crate::error::QueueError;
+use crate::subscribe::ReceivedMessage;
+
+/// Servers keep no more of an error.
+const ERROR_BYTES_MAX: usize = 1024;
+
+/// A message that only this member has. Dropping it is a [`retry`](Self::retry).
+#[derive(Debug)]
+pub struct Job {
+    message: ReceivedMessage,
+    tries: u32,
+    /// `None` once it is settled.
+    handout: Option<Arc<Handout>>,
+}
+
+/// The outcome of a job, on its way. It is sent whether or not this is awaited. Awaiting it gives `Ok` when the server
+/// has stored it: after an ack, the message never comes again.
+#[derive(Debug)]
+pub struct Settled {
+    pub(super) answer: Arc<Answer>,
+    /// Its position in its request.
+    pub(super) position: usize,
+    pub(super) offset: Offset,
+}
+
+impl Job {
+    pub(super) fn new(message: ReceivedMessage, handout: Arc<Handout>) -> Self {
+        Self { message, tries: handout.tries, handout: Some(handout) }
+    }
+
+    /// The message.
+    pub fn message(&self) -> &ReceivedMessage {
+        &self.message
+    }
+
+    /// The number of this try, from 1.
+    pub fn tries(&self) -> u32 {
+        self.tries
+    }
+
+    /// The message is done.
+    pub fn ack(self) -> Settled {
+        self.settle(Outcome::plain(QueueOutcome::Ack))
+    }
+
+    /// This try has failed. The message comes again after the queue's delay, or becomes a dead letter with this error.
+    pub fn retry(self, error: impl Display) -> Settled {
+        self.settle(failure(QueueOutcome::Retry, error, None))
+    }
+
+    /// Like [`Self::retry`], with a delay of its own of at most 7 days.
+    pub fn retry_after(self, delay: Duration, error: impl Display) -> Settled {
+        self.settle(failure(QueueOutcome::Retry, error, Some(delay.min(QueueSettings::DELAY_MAX))))
+    }
+
+    /// No try can succeed. The message becomes a dead letter now.
+    pub fn reject(self, error: impl Display) -> Settled {
+        self.settle(failure(QueueOutcome::Reject, error, None))
+    }
+
+    /// The job was not begun. The message is free again at once, and the try does not count.
+    pub fn release(self) -> Settled {
+        self.settle(Outcome::plain(QueueOutcome::Release))
+    }
+
+    fn settle(mut self, outcome: Outcome) -> Settled {
+        self.handout.take().expect("only this call and the drop take it").settle(self.message.offset, outcome)
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        if let Some(handout) = self.handout.take() {
+            handout.settle(self.message.offset, failure(QueueOutcome::Retry, "the member has dropped the job", None));
+        }
+    }
+}
+
+fn failure(kind: QueueOutcome, error: impl Display, delay: Option<Duration>) -> Outcome {
+    let mut error = error.to_string();
+    error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+    Outcome { kind, error, delay_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)) }
+}
+
+impl IntoFuture for Settled {
+    type Output = Result<(), QueueError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let results = loop {
+                let has_come = pin!(self.answer.has_come.notified());
+                match self.answer.results.get() {
+                    Some(results) => break results,
+                    None => has_come.await,
+                }
+            };
+            match results.get(self.position) {
+                Some(it) if it.over.iter().any(|span| (span.start..span.end).contains(&self.offset.get())) => {
+                    Err(QueueError::TicketOver)
+                }
+                Some(it) if !it.is_in_doubt => Ok(()),
+                _ => Err(QueueError::InDoubt),
+            }
+        })
+    }
+}

@@ -1,0 +1,348 @@
+//! What operators do with queues and their dead letters.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use liftbridge_proto::v1::{self, seek_queue_request::To};
+use liftbridge_types::{Offset, PartitionId, QueueSettings, QueueStart, Timestamp, duration_text};
+
+use crate::client::Client;
+use crate::cluster::QueuesClient;
+use crate::convert::received_message;
+use crate::error::QueueError;
+use crate::subscribe::ReceivedMessage;
+
+/// The streams and settings of a new queue, or those that change.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct QueueChanges {
+    streams: Vec<String>,
+    settings: HashMap<String, String>,
+}
+
+impl QueueChanges {
+    /// No change.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// All streams of the queue. One that it has already keeps its state.
+    pub fn streams<S: Into<String>>(self, streams: impl IntoIterator<Item = S>) -> Self {
+        Self { streams: streams.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// Any setting, by its name in [`QueueSettings`] and as the command line writes it. The server checks it.
+    pub fn set(mut self, name: impl Into<String>, text: impl Into<String>) -> Self {
+        self.settings.insert(name.into(), text.into());
+        self
+    }
+
+    /// See [`QueueSettings::lock`].
+    pub fn lock(self, lock: Duration) -> Self {
+        self.set("lock", duration_text(lock))
+    }
+
+    /// See [`QueueSettings::tries`].
+    pub fn tries(self, tries: u16) -> Self {
+        self.set("tries", tries.to_string())
+    }
+
+    /// See [`QueueSettings::retry`].
+    pub fn retry(self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        self.set("retry", Vec::from_iter(delays.into_iter().map(duration_text)).join(","))
+    }
+}
+
+/// A queue as it was set up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueDefinition {
+    /// Its name.
+    pub name: String,
+    /// Its streams, by name.
+    pub streams: Vec<String>,
+    /// Its settings.
+    pub settings: QueueSettings,
+}
+
+/// A queue, and how far it has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueInfo {
+    /// Its name, streams and settings.
+    pub definition: QueueDefinition,
+    /// The members that are connected, or wait in a call.
+    pub members: Vec<String>,
+    /// Its partitions. Those of a queue with `reports` are the partitions of the reports.
+    pub partitions: Vec<QueuePartitionInfo>,
+    /// Why it does not go on, or why the numbers may be old.
+    pub troubles: Vec<String>,
+}
+
+/// A queue in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueuePartitionInfo {
+    /// The stream.
+    pub stream: String,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The first offset that is not done.
+    pub oldest: Offset,
+    /// The offsets that were never given. `None` if the leader has not answered.
+    pub backlog: Option<u64>,
+    /// The messages that members hold.
+    pub given: u64,
+    /// The messages that wait for their retry.
+    pub waiting: u64,
+    /// The messages that wait for their copy in the dead letter stream.
+    pub leaving: u64,
+    /// For how long the oldest of those three kinds has been open.
+    pub open_for: Duration,
+    /// The messages that were acknowledged.
+    pub acked: u64,
+    /// The messages that have become dead letters.
+    pub dead: u64,
+    /// The messages that have failed for good while the queue had no dead letter stream.
+    pub dropped: u64,
+    /// The messages that left the stream before they were done.
+    pub missed: u64,
+    /// Why messages are not given or not copied.
+    pub trouble: Option<String>,
+}
+
+/// Where a queue moves to.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct QueueSeek(v1::SeekQueueRequest);
+
+impl QueueSeek {
+    /// To where a new queue would begin, in all partitions.
+    pub fn to_start(start: QueueStart) -> Self {
+        Self(v1::SeekQueueRequest { to: Some(To::Start(start.to_string())), ..Default::default() })
+    }
+
+    /// To an offset in all partitions. One outside of a partition becomes its start or its end.
+    pub fn to_offset(offset: Offset) -> Self {
+        Self(v1::SeekQueueRequest { to: Some(To::Offset(offset.get())), ..Default::default() })
+    }
+
+    /// Only in this stream.
+    pub fn stream(self, stream: impl Into<String>) -> Self {
+        Self(v1::SeekQueueRequest { stream: stream.into(), ..self.0 })
+    }
+
+    /// Only in this partition.
+    pub fn partition(self, partition: PartitionId) -> Self {
+        Self(v1::SeekQueueRequest { partition: Some(partition.to_wire()), ..self.0 })
+    }
+}
+
+/// Which dead letters count. By default, all that were not replayed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetterFilter {
+    /// Only those with this reason: `tries`, `rejected` or `report`.
+    pub reason: Option<String>,
+    /// Only those that were stored at this time or later.
+    pub since: Option<Timestamp>,
+    /// Only those in this partition of the dead letter stream.
+    pub partition: Option<PartitionId>,
+    /// Only the one at this offset of the dead letter stream.
+    pub offset: Option<Offset>,
+    /// Also those that were replayed before.
+    pub with_replayed: bool,
+}
+
+/// A message that has failed for good.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The letter as a message of the dead letter stream.
+    pub message: ReceivedMessage,
+    /// The stream of its original.
+    pub stream: String,
+    /// The partition of its original.
+    pub partition: PartitionId,
+    /// The offset of its original.
+    pub offset: Offset,
+    /// How often it was given.
+    pub tries: u32,
+    /// `tries`, `rejected` or `report`.
+    pub reason: String,
+    /// The last error.
+    pub error: String,
+    /// Whether it was replayed before.
+    pub is_replayed: bool,
+}
+
+/// What a replay has done with some letters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// How many messages the queue has again.
+    pub replayed_count: u64,
+    /// How many were published to their streams again.
+    pub published_count: u64,
+    /// The letters whose original is gone, and that were not published.
+    pub gone: Vec<DeadLetter>,
+}
+
+/// Goes through the dead letters of a queue, a part with each call. After an error the same call can be made again.
+#[derive(Debug)]
+pub struct DeadLetters {
+    client: Client,
+    /// `None` at the end.
+    request: Option<v1::DeadLettersRequest>,
+}
+
+impl DeadLetters {
+    /// The letters of the next part, which may have none. `None` at the end.
+    ///
+    /// # Errors
+    /// When the queue has no dead letter stream, or that cannot be read.
+    pub async fn list_next(&mut self) -> Result<Option<Vec<DeadLetter>>, QueueError> {
+        let Some(request) = self.request.clone() else { return Ok(None) };
+        let call = |mut it: QueuesClient, request| async move { it.list_dead_letters(request).await };
+        let (response, _) = self.client.router().call_any(request, call).await?;
+        self.go_on(response).map(|part| Some(part.gone))
+    }
+
+    /// Gives the messages of the next part to their queue again, without tries. No other reader gets them. With
+    /// `publishes`, a letter whose original is gone is published to its stream, for all readers. `None` at the end.
+    ///
+    /// # Errors
+    /// As for [`Self::list_next`]. The code is `ResourceExhausted` while the queue has no room for more open messages.
+    pub async fn replay_next(&mut self, publishes: bool) -> Result<Option<Replayed>, QueueError> {
+        let Some(request) = self.request.clone() else { return Ok(None) };
+        let call = |mut it: QueuesClient, request| async move { it.replay_dead_letters(request).await };
+        let (response, _) =
+            self.client.router().call_any(v1::DeadLettersRequest { publishes, ..request }, call).await?;
+        self.go_on(response).map(Some)
+    }
+
+    fn go_on(&mut self, response: v1::DeadLettersResponse) -> Result<Replayed, QueueError> {
+        let v1::DeadLettersResponse { letters, replayed_count, published_count, next } = response;
+        let gone = letters.into_iter().map(dead_letter).collect::<Option<_>>().ok_or(QueueError::Malformed)?;
+        self.request =
+            self.request.take().zip(next).map(|(it, next)| v1::DeadLettersRequest { from: Some(next), ..it });
+        Ok(Replayed { replayed_count, published_count, gone })
+    }
+}
+
+impl Client {
+    /// Creates a queue, and its dead letter stream `NAME.dead` unless the settings name another one.
+    ///
+    /// # Errors
+    /// When the queue exists, one of its streams does not, or a setting is wrong.
+    pub async fn create_queue(&self, name: &str, changes: QueueChanges) -> Result<QueueDefinition, QueueError> {
+        self.put_queue(name, true, changes).await
+    }
+
+    /// Changes a queue. Its members go on.
+    ///
+    /// # Errors
+    /// When the queue or one of its streams does not exist, or a setting is wrong.
+    pub async fn alter_queue(&self, name: &str, changes: QueueChanges) -> Result<QueueDefinition, QueueError> {
+        self.put_queue(name, false, changes).await
+    }
+
+    async fn put_queue(&self, name: &str, creates: bool, changes: QueueChanges) -> Result<QueueDefinition, QueueError> {
+        let QueueChanges { streams, settings } = changes;
+        let call = |mut it: QueuesClient, request| async move { it.put_queue(request).await };
+        let request = v1::PutQueueRequest { queue: name.to_owned(), creates, streams, settings };
+        Ok(definition(self.router().call_any(request, call).await?.0))
+    }
+
+    /// Deletes a queue. Its streams stay, also its dead letter stream.
+    ///
+    /// # Errors
+    /// When there is no such queue.
+    pub async fn delete_queue(&self, name: &str) -> Result<(), QueueError> {
+        let call = |mut it: QueuesClient, request| async move { it.remove_queue(request).await };
+        Ok(self.router().call_any(v1::QueueRequest { queue: name.to_owned() }, call).await.map(drop)?)
+    }
+
+    /// The queues that the caller may describe, by name. Kafka's share groups are among them.
+    ///
+    /// # Errors
+    /// When no broker answers.
+    pub async fn list_queues(&self) -> Result<Vec<QueueDefinition>, QueueError> {
+        let call = |mut it: QueuesClient, request| async move { it.list_queues(request).await };
+        let mut all: Vec<QueueDefinition> = Vec::new();
+        loop {
+            let after = all.last().map(|last| last.name.clone()).unwrap_or_default();
+            let (page, _) = self.router().call_any(v1::ListQueuesRequest { after }, call).await?;
+            let is_last = !page.has_more || page.queues.is_empty();
+            all.extend(page.queues.into_iter().map(definition));
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Describes a queue.
+    ///
+    /// # Errors
+    /// When there is no such queue, or its state cannot be read now.
+    pub async fn describe_queue(&self, name: &str) -> Result<QueueInfo, QueueError> {
+        let call = |mut it: QueuesClient, request| async move { it.describe_queue(request).await };
+        Ok(info(self.router().call_any(v1::QueueRequest { queue: name.to_owned() }, call).await?.0))
+    }
+
+    /// Makes all messages before a position done, and all later ones new.
+    ///
+    /// # Errors
+    /// When there is no such queue, or it has members.
+    pub async fn seek_queue(&self, name: &str, QueueSeek(to): QueueSeek) -> Result<QueueInfo, QueueError> {
+        let call = |mut it: QueuesClient, request| async move { it.seek_queue(request).await };
+        Ok(info(self.router().call_any(v1::SeekQueueRequest { queue: name.to_owned(), ..to }, call).await?.0))
+    }
+
+    /// Begins to list or replay the dead letters of a queue.
+    pub fn dead_letters(&self, queue: &str, filter: DeadLetterFilter) -> DeadLetters {
+        let request = v1::DeadLettersRequest {
+            queue: queue.to_owned(),
+            reason: filter.reason.unwrap_or_default(),
+            since: filter.since.map(Timestamp::as_nanos),
+            partition: filter.partition.map(PartitionId::to_wire),
+            offset: filter.offset.map(Offset::get),
+            with_replayed: filter.with_replayed,
+            ..Default::default()
+        };
+        DeadLetters { client: self.clone(), request: Some(request) }
+    }
+}
+
+fn definition(v1::QueueDefinition { name, streams, settings: texts }: v1::QueueDefinition) -> QueueDefinition {
+    let mut settings = QueueSettings::default();
+    // A later release may have further settings.
+    texts.iter().for_each(|(name, text)| drop(settings.set(name, text)));
+    QueueDefinition { name, streams, settings }
+}
+
+fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: v1::DescribedQueue) -> QueueInfo {
+    let partition = |it: v1::QueuePartition| QueuePartitionInfo {
+        stream: it.stream,
+        partition: PartitionId::from_wire(it.partition).unwrap_or_default(),
+        oldest: Offset::new(it.oldest),
+        backlog: it.backlog,
+        given: it.given,
+        waiting: it.waiting,
+        leaving: it.leaving,
+        open_for: Duration::from_millis(it.open_for_ms),
+        acked: it.acked,
+        dead: it.dead,
+        dropped: it.dropped,
+        missed: it.missed,
+        trouble: Some(it.trouble).filter(|trouble| !trouble.is_empty()),
+    };
+    let partitions = partitions.into_iter().map(partition).collect();
+    QueueInfo { definition: definition(wire.unwrap_or_default()), members, partitions, troubles }
+}
+
+fn dead_letter(wire: v1::DescribedDeadLetter) -> Option<DeadLetter> {
+    let v1::DescribedDeadLetter { message, stream, partition, offset, tries, reason, error, is_replayed } = wire;
+    let (message, partition) = (received_message(message?)?, PartitionId::from_wire(partition)?);
+    Some(DeadLetter { message, stream, partition, offset: Offset::new(offset), tries, reason, error, is_replayed })
+}

@@ -1,0 +1,304 @@
+//! Requests about queues. Their rights depend on the queue's streams, so the right to its name is checked first: a
+//! client without that one learns nothing. All doors come here, so they agree.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Action, Authorized, Limit};
+use liftbridge_broker::{
+    Broker, DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, PutQueue, Queue, QueuePlan,
+    ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams,
+    record_bytes,
+};
+use liftbridge_queues::{QueueError, retry_stream};
+use thiserror::Error;
+use tokio::time::Instant;
+
+use crate::caller::Caller;
+use crate::needs::{Change, Governed, Need, shortened};
+use crate::refusal::Refusal;
+
+/// How often a change is planned anew because another one has come first.
+const PLANS_MAX: usize = 16;
+/// How long the quota `fetch` may delay a take that does not wait that long anyway.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// Why a request about a queue has failed.
+#[derive(Clone, Debug, Error)]
+pub enum QueueRefusal {
+    /// The gate has not let it pass.
+    #[error(transparent)]
+    Gate(#[from] Refusal),
+    /// The broker has not carried it out.
+    #[error(transparent)]
+    Queue(#[from] QueueError),
+}
+
+/// The messages of a take.
+#[derive(Debug)]
+pub struct Taken {
+    /// The messages.
+    pub messages: Vec<TakenMessage>,
+    /// For so long, no other member gets them.
+    pub lock: Duration,
+}
+
+fn to_join(queue: &str) -> Need<'_> {
+    Need::on(Action::JoinConsumerGroup, queue)
+}
+
+/// The rights of a member.
+fn to_use(queue: &Queue) -> impl Iterator<Item = Need<'_>> {
+    std::iter::once(to_join(queue.name.as_str())).chain(named_streams(queue).map(|it| Need::on(Action::Subscribe, it)))
+}
+
+/// Gives requests the rights of a member, and those after `and`.
+macro_rules! governed {
+    ($($request:ty as $call:literal: |$it:ident| $queue:expr $(, and $more:expr)?;)*) => {$(
+        impl Governed for $request {
+            fn need(&self) -> Need<'_> {
+                let $it = self;
+                to_join($queue.name.as_str())
+            }
+
+            fn call(&self) -> &'static str {
+                $call
+            }
+
+            fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+                let $it = self;
+                to_use(&$queue)$(.chain($more))?
+            }
+        }
+    )*};
+}
+
+governed! {
+    UseQueue as "UseQueue": |it| it.0;
+    RemoveQueue as "RemoveQueue": |it| it.0;
+    SeekQueue as "SeekQueue": |it| it.queue;
+    Replay as "ReplayDeadLetters": |it| it.letters.queue, and {
+        let written = named_streams(&it.letters.queue).filter(|_| it.publishes);
+        to_read_letters(&it.letters.queue).into_iter().chain(written.map(|it| Need::on(Action::Publish, it)))
+    };
+}
+
+fn to_read_letters(queue: &Queue) -> Option<Need<'_>> {
+    queue.settings().dead_letter.as_ref().map(|stream| Need::on(Action::Subscribe, stream.as_str()))
+}
+
+impl Governed for ReadDeadLetters {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::DescribeConsumerGroups, self.queue.name.as_str())
+    }
+
+    fn call(&self) -> &'static str {
+        "ListDeadLetters"
+    }
+
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        std::iter::once(self.need()).chain(to_read_letters(&self.queue))
+    }
+}
+
+impl Governed for QueuePlan {
+    fn need(&self) -> Need<'_> {
+        to_join(self.after.name.as_str())
+    }
+
+    fn call(&self) -> &'static str {
+        "PutQueue"
+    }
+
+    // A share consumer adds its topic, and may lack the right to those of other members. The server must not copy
+    // messages to a stream for a client that could not.
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        let altered = self.before.iter().filter(|_| self.alters()).flat_map(|before| named_streams(before));
+        let added = named_streams(&self.after).filter(|name| self.added().any(|added| added.as_str() == *name));
+        let reads = altered.chain(added).map(|stream| Need::on(Action::Subscribe, stream));
+        let writes = self.targets.iter().filter(|_| self.copies_more()).map(|it| Need::on(Action::Publish, it));
+        std::iter::once(self.need()).chain(reads).chain(writes)
+    }
+}
+
+impl Change for QueuePlan {
+    fn details(&self) -> String {
+        let settings = self.after.texts().iter().map(|(name, text)| format!(" {name}={text}"));
+        format!("streams={}{}", Vec::from_iter(named_streams(&self.after)).join(","), String::from_iter(settings))
+    }
+}
+
+impl Change for RemoveQueue {
+    fn details(&self) -> String {
+        String::new()
+    }
+}
+
+impl Change for SeekQueue {
+    fn details(&self) -> String {
+        let to = match &self.to {
+            SeekTo::Start(start) => start.to_string(),
+            SeekTo::Offset(offset) => offset.to_string(),
+            SeekTo::Offsets(offsets) => Vec::from_iter(offsets.values().map(ToString::to_string)).join(","),
+        };
+        let partition = self.partition.map_or_else(|| "all".to_owned(), |partition| partition.to_string());
+        shortened(&format!("stream={} partition={partition} to={to}", self.stream.as_deref().unwrap_or("*"))).to_owned()
+    }
+}
+
+impl Change for Replay {
+    fn details(&self) -> String {
+        let ReadDeadLetters { filter, from, .. } = &self.letters;
+        format!("partition={} from={} publish={} {filter:?}", from.partition, from.offset, self.publishes)
+    }
+}
+
+impl Caller {
+    /// The queue with this name, for a client that may join it. Only a refusal is recorded.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn find_queue(&self, broker: &Broker, name: &str) -> Result<Arc<Queue>, QueueRefusal> {
+        self.check_first(to_join(name))?;
+        Ok(broker.queues().find(name).await?)
+    }
+
+    fn check_first(&self, need: Need<'_>) -> Result<(), Refusal> {
+        if self.may(need) { self.check_login(&self.standing()) } else { self.ask(need).map(drop) }
+    }
+
+    /// Whether the client has the rights of a member. Nothing is recorded.
+    pub fn may_use_queue(&self, queue: &Queue) -> bool {
+        to_use(queue).all(|need| self.may(need))
+    }
+
+    /// Lets the client be a member of the queue as it is now.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn use_queue(&self, broker: &Broker, name: &str) -> Result<Authorized<UseQueue>, QueueRefusal> {
+        Ok(self.admit(UseQueue(self.find_queue(broker, name).await?))?)
+    }
+
+    /// Takes messages for a member without a connection. A quota delays it before their locks begin.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn take(&self, broker: &Broker, name: &str, limit: u32, wait: Duration) -> Result<Taken, QueueRefusal> {
+        let (end, _slot) = (Instant::now() + wait.min(TAKE_WAIT_MAX), self.open_subscription()?);
+        loop {
+            let used = self.use_queue(broker, name).await?;
+            let left = || end.saturating_duration_since(Instant::now());
+            let taking = async {
+                self.wait_for_turn(Limit::Fetch, 0, Some(left().max(DELAY_MAX))).await?;
+                Ok::<_, QueueRefusal>(broker.queues().take(&used, limit, left()).await?)
+            };
+            let messages = tokio::select! {
+                biased;
+                refusal = self.until_refused(used.request()) => return Err(refusal.into()),
+                messages = taking => messages?,
+            };
+            if !messages.is_empty() || left().is_zero() {
+                self.meter(Limit::Fetch).owe(messages.iter().map(|it| record_bytes(&it.record) as u64).sum());
+                return Ok(Taken { messages, lock: used.request().0.settings().lock });
+            }
+        }
+    }
+
+    /// Creates or changes a queue, and makes its own streams that are missing. A trial only checks the request.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn put_queue(
+        &self,
+        broker: &Broker,
+        request: &PutQueue,
+        is_trial: bool,
+    ) -> Result<Arc<Queue>, QueueRefusal> {
+        self.check_first(to_join(&request.name))?;
+        request.streams.added().iter().try_for_each(|name| self.check_first(Need::on(Action::Subscribe, name)))?;
+        for _ in 0..PLANS_MAX {
+            let plan = broker.queues().plan(request, self.owner()).await?;
+            self.confirm(&plan)?;
+            plan.missing.iter().try_for_each(|stream| self.confirm(stream))?;
+            if is_trial || plan.is_empty() {
+                return Ok(Arc::new(plan.after));
+            }
+            for stream in plan.missing.clone() {
+                self.change(stream, |stream| broker.queues().make_stream(stream)).await??;
+            }
+            if let Some(queue) = self.change(plan, |plan| broker.queues().put(plan)).await?? {
+                return Ok(queue);
+            }
+        }
+        Err(QueueError::unavailable("other clients are changing the queue").into())
+    }
+
+    /// Deletes a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn remove_queue(&self, broker: &Broker, name: &str) -> Result<(), QueueRefusal> {
+        let request = RemoveQueue(self.find_queue(broker, name).await?);
+        Ok(self.change(request, |request| broker.queues().remove(request)).await??)
+    }
+
+    /// Moves a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn seek_queue(&self, broker: &Broker, request: SeekQueue) -> Result<(), QueueRefusal> {
+        Ok(self.change(request, |request| broker.queues().seek(request)).await??)
+    }
+
+    /// The queues that the client may describe, by name.
+    ///
+    /// # Errors
+    /// When the client is not logged in.
+    pub fn list_queues(&self, broker: &Broker) -> Result<Vec<Arc<Queue>>, Refusal> {
+        self.ask(Need::on_cluster(Action::FetchMetadata))?;
+        let mut queues = broker.queues().all();
+        queues.retain(|queue| self.may(Need::on(Action::DescribeConsumerGroups, queue.name.as_str())));
+        Ok(queues)
+    }
+
+    /// Describes a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn describe_queue(&self, broker: &Broker, name: &str) -> Result<DescribedQueue, QueueRefusal> {
+        let asked = self.ask(Need::on(Action::DescribeConsumerGroups, name))?;
+        Ok(broker.queues().describe(&asked, broker.queues().find(name).await?).await?)
+    }
+
+    /// Lists a part of the dead letters of a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn dead_letters(
+        &self,
+        broker: &Broker,
+        name: &str,
+        filter: DeadLetterFilter,
+        from: DeadLetterPlace,
+    ) -> Result<DeadLetters, QueueRefusal> {
+        self.check_first(Need::on(Action::DescribeConsumerGroups, name))?;
+        let request = self.admit(ReadDeadLetters { queue: broker.queues().find(name).await?, filter, from })?;
+        self.wait_for_turn(Limit::Fetch, 0, Some(DELAY_MAX)).await?;
+        let found = broker.queues().dead_letters(request).await?;
+        self.meter(Limit::Fetch).owe(found.letters.iter().map(|it| record_bytes(&it.record) as u64).sum());
+        Ok(found)
+    }
+
+    /// Replays a part of the dead letters of a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn replay(&self, broker: &Broker, request: Replay) -> Result<DeadLetters, QueueRefusal> {
+        let queue = &request.letters.queue;
+        if queue.settings().reports {
+            self.confirm(&Need::on(Action::Publish, &retry_stream(queue.name.as_str())))?;
+        }
+        Ok(self.change(request, |request| broker.queues().replay(request)).await??)
+    }
+}

@@ -1,0 +1,139 @@
+//! Queues, their dead letters, and the replay of those.
+
+use futures_util::{StreamExt as _, stream};
+use liftbridge_broker::{
+    DeadLetterFilter, DeadLetterPlace, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay,
+    named_streams,
+};
+use liftbridge_types::{Offset, PartitionId};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::call::{Call, ROWS_MAX, failed, is_found};
+use super::messages::view;
+use crate::refusal::Refusal;
+
+/// How many queues of a list are described at once.
+const DESCRIBED_AT_ONCE: usize = 8;
+/// How many parts of a dead letter stream one call reads. Most of them may belong to other queues.
+const PARTS_MAX: usize = 32;
+
+/// A part of a replay. The page sends `next` of each answer as `from`, until there is none.
+#[derive(Deserialize)]
+pub(super) struct ReplayPart {
+    queue: String,
+    from: Option<Place>,
+}
+
+/// A [`DeadLetterPlace`] with its offsets as text.
+#[derive(Deserialize, Serialize)]
+struct Place {
+    partition: u32,
+    offset: String,
+    end: Option<String>,
+}
+
+pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
+    let mut queues = call.caller.list_queues(&call.broker)?;
+    queues.retain(|queue| is_found(queue.name.as_str(), call.text("find")));
+    let names = Vec::from_iter(call.page(&queues)?.map(|queue| queue.name.to_string()));
+    let rows = stream::iter(names).map(|name| async move {
+        match call.caller.describe_queue(&call.broker, &name).await {
+            Ok(described) => summary(&described),
+            Err(error) => json!({ "name": name, "streams": [], "troubles": [error.to_string()] }),
+        }
+    });
+    Ok(json!({ "count": queues.len(), "rows": rows.buffered(DESCRIBED_AT_ONCE).collect::<Vec<_>>().await }))
+}
+
+fn summary(DescribedQueue { queue, members, partitions, troubles }: &DescribedQueue) -> Value {
+    let of_partitions = partitions.iter().filter_map(|it| it.progress.trouble.as_ref());
+    json!({
+        "name": queue.name.as_str(),
+        "streams": Vec::from_iter(named_streams(queue)),
+        "members": members.len(),
+        "backlog": partitions.iter().map(|it| it.backlog).sum::<Option<u64>>().map(|sum| sum.to_string()),
+        "open": partitions.iter().map(|it| it.progress.open_count()).sum::<u64>(),
+        "seconds": partitions.iter().map(|it| it.open_for.as_secs()).max(),
+        "dead": partitions.iter().flat_map(|it| it.progress.head.totals.dead).sum::<u64>().to_string(),
+        "troubles": Vec::from_iter(troubles.iter().chain(of_partitions).take(ROWS_MAX)),
+    })
+}
+
+pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
+    let described = call.caller.describe_queue(&call.broker, call.text("queue")).await?;
+    let rows = call.page(&described.partitions)?.map(|QueuePartition { stream, progress, backlog, open_for }| {
+        json!({
+            "stream": stream.as_str(),
+            "partition": progress.head.id.place.partition.get(),
+            "oldest": progress.oldest.to_string(),
+            "backlog": backlog.map(|it| it.to_string()),
+            "given": progress.given,
+            "waiting": progress.waiting,
+            "leaving": progress.leaving,
+            "seconds": open_for.as_secs(),
+        })
+    });
+    let queue = &described.queue;
+    Ok(json!({
+        "summary": summary(&described),
+        "settings": queue.settings().texts().into_iter().map(|(name, text)| [name.to_owned(), text]).collect::<Value>(),
+        "members": Vec::from_iter(described.members.iter().take(ROWS_MAX)),
+        "has_letters": queue.settings().dead_letter.is_some(),
+        "may_replay": call.caller.may_use_queue(queue),
+        "count": described.partitions.len(),
+        "rows": Vec::from_iter(rows),
+    }))
+}
+
+/// The oldest dead letters that wait for a replay.
+pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
+    let (mut letters, mut next) = (Vec::new(), Some(DeadLetterPlace::default()));
+    for _ in 0..PARTS_MAX {
+        let Some(from) = next.filter(|_| letters.len() < ROWS_MAX) else { break };
+        let part =
+            call.caller.dead_letters(&call.broker, call.text("queue"), DeadLetterFilter::default(), from).await?;
+        letters.extend(part.letters.iter().take(ROWS_MAX + 1).map(letter));
+        next = part.next;
+    }
+    let has_more = next.is_some() || letters.len() > ROWS_MAX;
+    letters.truncate(ROWS_MAX);
+    Ok(json!({ "rows": letters, "has_more": has_more }))
+}
+
+fn letter(FoundLetter { route, record, letter, .. }: &FoundLetter) -> Value {
+    let origin = &letter.origin;
+    json!({
+        "message": view(route.partition.get(), record),
+        "stream": origin.stream,
+        "partition": origin.partition.get(),
+        "offset": origin.offset.to_string(),
+        "tries": letter.tries,
+        "reason": letter.reason.name(),
+        "error": letter.error,
+    })
+}
+
+pub(super) async fn replay(call: &Call<'_>, ReplayPart { queue, from }: ReplayPart) -> Result<Value, Refusal> {
+    let from = from.map(Place::parse).transpose()?.unwrap_or_default();
+    let queue = call.caller.find_queue(&call.broker, &queue).await?;
+    let letters = ReadDeadLetters { queue, filter: DeadLetterFilter::default(), from };
+    let done = call.caller.replay(&call.broker, Replay { letters, publishes: false }).await?;
+    Ok(json!({ "replayed": done.replayed_count, "gone": done.letters.len(), "next": done.next.map(Place::of) }))
+}
+
+impl Place {
+    fn of(DeadLetterPlace { partition, offset, end }: DeadLetterPlace) -> Self {
+        Self { partition: partition.get(), offset: offset.to_string(), end: end.map(|end| end.to_string()) }
+    }
+
+    fn parse(self) -> Result<DeadLetterPlace, Refusal> {
+        let wrong = || failed("`from` is no place in the dead letter stream");
+        let offset = |text: String| text.parse().map(Offset::new).map_err(|_| wrong());
+        Ok(DeadLetterPlace {
+            partition: PartitionId::new(self.partition).ok_or_else(wrong)?,
+            offset: offset(self.offset)?,
+            end: self.end.map(offset).transpose()?,
+        })
+    }
+}

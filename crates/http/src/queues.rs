@@ -1,0 +1,109 @@
+//! `take` and `settle`: a member of a queue that has no connection. Any server answers.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use liftbridge_broker::{Classified, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
+use liftbridge_gate::{QueueRefusal, Taken};
+use liftbridge_queues::{QueueError, Verdict};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::context::{Api, name_in};
+use crate::login::Asker;
+use crate::parameters::{Known, Parameters};
+use crate::publish::RequestBody;
+use crate::read::write_message;
+use crate::refusal::{Code, Refusal, json_line};
+
+/// The most bytes of the body of a `settle`.
+const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// One element of that body.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Outcome {
+    ticket: String,
+    outcome: String,
+    error: Option<String>,
+    delay_ms: Option<u64>,
+}
+
+impl From<QueueRefusal> for Refusal {
+    fn from(refusal: QueueRefusal) -> Self {
+        match refusal {
+            QueueRefusal::Gate(refusal) => refusal.into(),
+            QueueRefusal::Queue(error) => error.into(),
+        }
+    }
+}
+
+impl From<QueueError> for Refusal {
+    fn from(error: QueueError) -> Self {
+        Self::new(error.class().kind.into(), error.to_string())
+    }
+}
+
+pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Response, Refusal> {
+    let mut parameters = Parameters::parse(head.uri.query(), known)?;
+    let limit =
+        parameters.number("limit", 1..=TAKE_MESSAGES_MAX.into())?.and_then(|it| it.try_into().ok()).unwrap_or(1);
+    let wait = Duration::from_secs(parameters.number("wait", 0..=TAKE_WAIT_MAX.as_secs())?.unwrap_or(0));
+    let embeds_json = parameters.is("values", "json", "text")?;
+    let (caller, name) = (api.caller(&Asker::of(head)).await?, name_in(head));
+    let taking = api.lifetime.stopping.run_until_cancelled(caller.gate.take(&caller.broker, &name, limit, wait));
+    let Taken { messages, lock } = taking.await.ok_or_else(Refusal::stopping)??;
+    let mut json = br#"{"messages":["#.to_vec();
+    for (number, TakenMessage { ticket, tries, route, record }) in messages.iter().enumerate() {
+        let (comma, stream, partition) =
+            (if number > 0 { "," } else { "" }, json!(route.stream.as_str()), route.partition);
+        let start =
+            format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
+        json.extend_from_slice(start.as_bytes());
+        write_message(record, &route.partition_subject, embeds_json, &mut json);
+        json.push(b'}');
+    }
+    json.extend_from_slice(format!("],\"lock_ms\":{}}}\n", lock.as_millis()).as_bytes());
+    Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
+}
+
+/// No quota delays it: the locks would end meanwhile.
+pub(crate) async fn settle(api: &Api, known: Known, head: &Parts, body: Body) -> Result<Response, Refusal> {
+    Parameters::parse(head.uri.query(), known)?;
+    let (broker, asker) = (api.started().await?, Asker::of(head));
+    let used = asker.log_in().await?.use_queue(broker, &name_in(head)).await?;
+    let (mut body, mut bytes) = (RequestBody::new(head, body, api.lifetime.stopping.clone()), Vec::new());
+    let mut room = asker.visitor()?.claim();
+    while let Some(piece) = body.next_piece().await? {
+        if bytes.len() + piece.len() > BODY_BYTES_MAX {
+            return Err(Refusal::new(Code::TooLarge, format!("the body has more than {BODY_BYTES_MAX} bytes")));
+        }
+        // The outcomes take about as much memory as their text.
+        room.try_resize(2 * (bytes.len() + piece.len()) + body.decompressor_bytes())
+            .then_some(())
+            .ok_or_else(|| room.refuse())?;
+        bytes.extend_from_slice(&piece);
+    }
+    let example = r#"[{"ticket":"…","outcome":"ack"}]"#;
+    let outcomes: Vec<Outcome> = serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
+        .map_err(|error| {
+            Refusal::new(Code::BadBody, format!("the body is a list such as {example}: {:.300}", error.to_string()))
+        })?;
+    let verdict = |Outcome { ticket, outcome, error, delay_ms }: Outcome| {
+        Ok((
+            ticket.parse()?,
+            Verdict::named(&outcome, &error.unwrap_or_default(), delay_ms.map(Duration::from_millis))?,
+        ))
+    };
+    let verdicts = outcomes.into_iter().map(verdict).collect::<Result<_, QueueError>>();
+    let verdicts = verdicts.map_err(|error| Refusal::new(Code::BadBody, error.to_string()))?;
+    let results = broker.queues().settle(&used, verdicts).await?.into_iter().map(|result| match result {
+        SettleResult::Ok => "ok",
+        SettleResult::Over => "over",
+        SettleResult::Unavailable => "unavailable",
+    });
+    Ok(json_line(StatusCode::OK, &json!({ "results": Vec::from_iter(results) })))
+}

@@ -1,0 +1,158 @@
+//! `ShareFetch` and `ShareAcknowledge`. The acks of a request count at once. While they are being stored, it takes
+//! records, and the response waits for both.
+
+mod acks;
+mod session;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::OptionFuture;
+use liftbridge_auth::{Action, Limit};
+use liftbridge_commitlog::kafka_offset;
+use liftbridge_gate::Need;
+use liftbridge_kafka_codec::messages::share_acknowledge as acknowledge;
+use liftbridge_kafka_codec::messages::share_fetch::{AcquiredRecords, PartitionData, Request, Response, TopicResponse};
+use liftbridge_kafka_codec::{ErrorCode, Records, Uuid};
+use liftbridge_queues::{Handout, Parting, QueueError, Settlement, Verdict, Want};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::failure::Failure;
+use crate::session::Client;
+use session::{CLOSE_EPOCH, OPEN_EPOCH, Visit};
+
+/// About the most bytes of one response.
+const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const WAIT_MAX: Duration = Duration::from_mins(5);
+/// The longest wait of a response that has an error for a partition. Without any, the client would ask without a pause.
+const ERROR_WAIT_MAX: Duration = Duration::from_millis(100);
+/// In this mode, `MaxRecords` is exact.
+const RECORD_LIMIT_MODE: i8 = 1;
+
+/// A partition as requests name it.
+type Named = (Uuid, i32);
+
+pub(super) async fn acknowledge(
+    client: &Client,
+    request: acknowledge::Request,
+    _version: i16,
+) -> acknowledge::Response {
+    let acknowledge::Request { group_id, member_id, share_session_epoch: epoch, is_renew_ack, topics } = request;
+    let visit = match epoch {
+        OPEN_EPOCH => Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH.into()),
+        _ => Visit::begin(client, group_id, member_id, epoch).await,
+    };
+    let (error_code, error_message) = Failure::fields(&visit);
+    let Ok(visit) = visit else { return acknowledge::Response { error_code, error_message, ..Default::default() } };
+    let stored = acks::apply(client, &visit, &topics, is_renew_ack);
+    visit.end(epoch);
+    let partition = |partition_index, outcome| {
+        let (error_code, error_message) = Failure::fields(&outcome);
+        acknowledge::PartitionData { partition_index, error_code, error_message, ..Default::default() }
+    };
+    let responses =
+        by_topic(stored.await, partition, |topic_id, partitions| acknowledge::TopicResponse { topic_id, partitions });
+    acknowledge::Response { acquisition_lock_timeout_ms: visit.lock_ms(), responses, ..Default::default() }
+}
+
+pub(super) async fn fetch(client: &mut Client, request: Request) -> Response {
+    let fetched = acknowledge_and_take(client, request).await;
+    let (error_code, error_message) = Failure::fields(&fetched);
+    let delay = client.requests.spend(1);
+    Response { error_code, error_message, throttle_time_ms: client.throttle(delay), ..fetched.unwrap_or_default() }
+}
+
+async fn acknowledge_and_take(client: &mut Client, mut request: Request) -> Result<Response, Failure> {
+    let (epoch, mut partitions) = (request.share_session_epoch, BTreeMap::<Named, PartitionData>::new());
+    let has_acks = request.topics.iter().flat_map(|it| &it.partitions).any(|it| !it.acknowledgement_batches.is_empty());
+    let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
+    if epoch == OPEN_EPOCH && has_acks || request.is_renew_ack && limits != [0; 4] {
+        let text = "a request that opens a session has no acks, and one that renews fetches nothing";
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, text));
+    }
+    let visit = Visit::begin(client, request.group_id.take(), request.member_id.take(), epoch).await?;
+    let stored = acks::apply(client, &visit, &request.topics, request.is_renew_ack);
+    visit.end(epoch);
+    let errors = if epoch == CLOSE_EPOCH { BTreeMap::new() } else { visit.choose_partitions(client, &request)? };
+    let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+    let end = Instant::now() + wait.min(if errors.is_empty() { WAIT_MAX } else { ERROR_WAIT_MAX });
+    let handouts = if epoch == CLOSE_EPOCH { Vec::new() } else { take(client, &visit, &request, end).await? };
+    for (named, outcome) in stored.await {
+        let partition = partitions.entry(named).or_default();
+        (partition.acknowledge_error_code, partition.acknowledge_error_message) = Failure::fields(&outcome);
+    }
+    errors.into_iter().for_each(|(named, code)| partitions.entry(named).or_default().error_code = code);
+    for handout in handouts {
+        let named = (client.context.topic_ids.of(handout.place.stream), handout.place.partition.to_wire());
+        add(partitions.entry(named).or_default(), &handout);
+    }
+    let partition = |partition_index, data| PartitionData { partition_index, ..data };
+    let responses = by_topic(partitions, partition, |topic_id, partitions| TopicResponse { topic_id, partitions });
+    Ok(Response { acquisition_lock_timeout_ms: visit.lock_ms(), responses, ..Response::default() })
+}
+
+/// The records for the response, by partition and offset.
+async fn take(client: &mut Client, visit: &Visit, request: &Request, end: Instant) -> Result<Vec<Handout>, Failure> {
+    let quota = client.caller.quota(Limit::Fetch).and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+    let bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(quota).min(RESPONSE_BYTES_MAX);
+    let takes_whole_batches = request.share_acquire_mode != RECORD_LIMIT_MODE;
+    let (want, debt) = (
+        Want { count: request.max_records.try_into().unwrap_or(0), bytes, takes_whole_batches },
+        client.fetched.settle(),
+    );
+    let taking = async {
+        // The locks begin after the delay of the quota. No delay goes into the response, where it would hold up acks.
+        if want.count == 0 || want.bytes == 0 || timeout_at(end, OptionFuture::from(debt)).await.is_err() {
+            sleep_until(end).await;
+            return Ok(Vec::new());
+        }
+        visit.member.take(want, end.saturating_duration_since(Instant::now())).await
+    };
+    let mut handouts = match client.context.stopping.run_until_cancelled(taking).await {
+        Some(Err(error @ (QueueError::NotFound(_) | QueueError::Unavailable(_)))) => {
+            visit.close(Parting::Closes);
+            return Err(Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error));
+        }
+        taken => taken.transpose()?.unwrap_or_default(),
+    };
+    // The client may have lost a right while it waited. Its next request is told so.
+    let may_have = |it: &Handout| {
+        client.caller.may(Need::on(Action::JoinConsumerGroup, visit.queue.name.as_str()))
+            && visit
+                .member
+                .route(it.place)
+                .is_some_and(|it| client.caller.may(Need::on(Action::Subscribe, it.stream.as_str())))
+    };
+    for Handout { place, offsets, serial, .. } in handouts.extract_if(.., |it| !may_have(it)) {
+        let release = |offsets| Settlement { place, offsets, serial, verdict: Verdict::Release };
+        drop(visit.member.settle(&Vec::from_iter(offsets.into_iter().map(release))));
+    }
+    client.fetched.owe(handouts.iter().map(|handout| handout.plain_bytes() as u64).sum());
+    handouts.sort_by_key(|handout| (handout.place, handout.batch.header().base_offset));
+    Ok(handouts)
+}
+
+/// Records that cannot be converted are left out. Their locks end, and they count as failed.
+fn add(partition: &mut PartitionData, Handout { batch, offsets, tries, .. }: &Handout) {
+    let Ok(mut converted) = batch.to_kafka() else { return };
+    converted.retain(|batch| batch.head().record_count > 0);
+    match &mut partition.records {
+        Records::Batches(batches) => batches.extend(converted),
+        records => *records = Records::Batches(converted),
+    }
+    partition.acquired_records.extend(offsets.iter().map(|offsets| AcquiredRecords {
+        first_offset: kafka_offset(offsets.start),
+        last_offset: kafka_offset(offsets.end) - 1,
+        delivery_count: (*tries).try_into().unwrap_or(i16::MAX),
+    }));
+}
+
+fn by_topic<V, P, T>(
+    values: BTreeMap<Named, V>,
+    partition: impl Fn(i32, V) -> P,
+    topic: impl Fn(Uuid, Vec<P>) -> T,
+) -> Vec<T> {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    values.into_iter().for_each(|((id, index), value)| topics.entry(id).or_default().push(partition(index, value)));
+    topics.into_iter().map(|(id, partitions)| topic(id, partitions)).collect()
+}

@@ -1,0 +1,97 @@
+//! The acks in a request. Those of one partition count together or not at all.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use liftbridge_kafka_codec::ErrorCode;
+use liftbridge_kafka_codec::messages::share_acknowledge::{AcknowledgementBatch, Topic};
+use liftbridge_queues::{NotHeld, Reason, Verdict};
+use liftbridge_types::Offset;
+
+use super::Named;
+use super::session::{Readable, Visit};
+use crate::failure::Failure;
+use crate::group_configs::may_renew;
+use crate::session::Client;
+
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// Applies the acks. The future has the outcome for each partition that has any, once they are stored.
+pub(super) fn apply(
+    client: &Client,
+    visit: &Visit,
+    topics: &[Topic],
+    renews: bool,
+) -> impl Future<Output = BTreeMap<Named, Result<(), Failure>>> + use<> {
+    let mut applied = Vec::new();
+    for topic in topics.iter().filter(|it| it.partitions.iter().any(|it| !it.acknowledgement_batches.is_empty())) {
+        let readable = Readable::of(client, topic.topic_id);
+        for partition in topic.partitions.iter().filter(|it| !it.acknowledgement_batches.is_empty()) {
+            let settle = || {
+                let (place, verdicts) =
+                    (readable.led(partition.partition_index)?, verdicts(&partition.acknowledgement_batches, renews)?);
+                if !may_renew(&visit.queue) && verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Extend) {
+                    return Err(Failure::new(
+                        ErrorCode::INVALID_RECORD_STATE,
+                        "the configs of the group allow no renewal",
+                    ));
+                }
+                visit.member.settle_held(place, &verdicts).map_err(|error| match error {
+                    NotHeld::NeverGiven => Failure::new(ErrorCode::INVALID_REQUEST, "a record was never acquired"),
+                    NotHeld::Over => Failure::new(ErrorCode::INVALID_RECORD_STATE, "the member does not hold a record"),
+                })
+            };
+            applied.push(((topic.topic_id, partition.partition_index), settle()));
+        }
+    }
+    async move {
+        let mut outcomes = BTreeMap::new();
+        for (named, stored) in applied {
+            let late = || Failure::new(ErrorCode::REQUEST_TIMED_OUT, "the acks were not stored in time");
+            let outcome = async { stored?.await.then_some(()).ok_or_else(late) }.await;
+            // If a request names a partition twice, a failure must not be hidden.
+            if outcome.is_err() || !outcomes.contains_key(&named) {
+                outcomes.insert(named, outcome);
+            }
+        }
+        outcomes
+    }
+}
+
+fn verdicts(batches: &[AcknowledgementBatch], renews: bool) -> Result<Vec<(Range<Offset>, Verdict)>, Failure> {
+    let malformed =
+        || Failure::new(ErrorCode::INVALID_REQUEST, "acks are ascending ranges, with one type or one for each offset");
+    let (mut verdicts, mut end) = (Vec::new(), Offset::ZERO);
+    for AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types } in batches {
+        let [first, last] = [first_offset, last_offset].map(|offset| u64::try_from(*offset).ok().map(Offset::new));
+        let (first, last) =
+            first.zip(last).filter(|(first, last)| end <= *first && first <= last).ok_or_else(malformed)?;
+        let each = match last.next().since(first) {
+            count if types.len() == 1 => count,
+            count if types.len() as u64 == count => 1,
+            _ => return Err(malformed()),
+        };
+        end = first;
+        for same in types.chunk_by(|one, next| one == next) {
+            let start = end;
+            end = start.plus(each * same.len() as u64);
+            verdicts.push((start..end, verdict(same[0], renews).ok_or_else(malformed)?));
+        }
+    }
+    Ok(verdicts)
+}
+
+/// The errors are the texts in Kafka's own dead letters.
+fn verdict(kind: i8, renews: bool) -> Option<Verdict> {
+    Some(match kind {
+        GAP | ACCEPT => Verdict::Ack,
+        RELEASE => Verdict::Retry { error: "Offset delivery count exceeded the threshold.".to_owned(), delay: None },
+        REJECT => Verdict::Reject { error: "Offset rejected by client.".to_owned(), reason: Reason::Rejected },
+        RENEW if renews => Verdict::Extend,
+        _ => return None,
+    })
+}

@@ -1,0 +1,182 @@
+//! The session of one request: its epoch, and its partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Action, Authorized};
+use liftbridge_broker::{Queue, QueueMember};
+use liftbridge_kafka_codec::messages::share_fetch::Request;
+use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_queues::{Parting, Place};
+use liftbridge_types::{NAME_BYTES_MAX, PartitionId};
+
+use super::Named;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::session::Client;
+use crate::share_groups::{SessionKey, ShareSession};
+
+pub(super) const OPEN_EPOCH: i32 = 0;
+pub(super) const CLOSE_EPOCH: i32 = -1;
+/// The memory of a session without partitions, and that of each partition.
+const SESSION_BYTES: usize = 2048;
+const PARTITION_BYTES: usize = 64;
+/// The pause before a session is refused. Clients try again at once.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// One request of a session.
+pub(super) struct Visit {
+    context: Arc<Context>,
+    key: SessionKey,
+    pub(super) member: Arc<QueueMember>,
+    pub(super) queue: Arc<Queue>,
+}
+
+/// The partitions of a topic that a client may read.
+pub(super) struct Readable<'a> {
+    client: &'a Client,
+    topic: Result<(Arc<liftbridge_broker::AgreedStream>, Authorized<()>), ErrorCode>,
+}
+
+impl<'a> Readable<'a> {
+    pub(super) fn of(client: &'a Client, id: Uuid) -> Self {
+        let admit =
+            |it: Arc<liftbridge_broker::AgreedStream>| Ok((client.ask(Action::Subscribe, it.name.as_str())?, it));
+        Self { client, topic: client.topic_by_id(id).and_then(admit).map(|(admitted, stream)| (stream, admitted)) }
+    }
+
+    /// A partition that this server leads.
+    pub(super) fn led(&self, index: i32) -> Result<Place, ErrorCode> {
+        let (stream, admitted) = self.topic.as_ref().map_err(|code| *code)?;
+        let led = self.client.broker().reading().led(admitted, stream.name.as_str(), index).map_err(Failure::from)?;
+        let (stream, partition) = led.id();
+        Ok(Place { stream, partition })
+    }
+}
+
+impl Visit {
+    /// Checks the epoch of a request, and opens its session if it asks for that.
+    pub(super) async fn begin(
+        client: &Client,
+        group: Option<String>,
+        member: Option<String>,
+        epoch: i32,
+    ) -> Result<Self, Failure> {
+        let [group, member] = [group, member].map(|it| it.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len())));
+        let unnamed =
+            || Failure::new(ErrorCode::INVALID_REQUEST, "the ids of a group and a member have 1 to 200 bytes");
+        let (group, member) = group.zip(member).ok_or_else(unnamed)?;
+        let admitted = client.ask(Action::JoinConsumerGroup, &group)?;
+        let key = SessionKey { group, member, user: client.caller.owner().user_name().map(str::to_owned) };
+        if epoch == OPEN_EPOCH
+            && let Err(failure) = open(client, &admitted, &key).await
+        {
+            tokio::time::sleep(REFUSAL_PAUSE).await;
+            return Err(failure);
+        }
+        let mut sessions = client.context.share_groups.sessions.lock();
+        let session = sessions.get_mut(&key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        if epoch != session.epoch && epoch != CLOSE_EPOCH {
+            return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH.into());
+        }
+        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+        let member = Arc::clone(&session.member);
+        drop(sessions);
+        // A config that was just set counts for this request.
+        let queue = member.queue();
+        let queue = client.broker().queues().known(&key.group).filter(|newest| newest.id == queue.id).unwrap_or(queue);
+        member.follow(&queue);
+        Ok(Self { context: Arc::clone(&client.context), key, member, queue })
+    }
+
+    /// Closes the session if the request asks for that. As in Kafka, the tries of its records count.
+    pub(super) fn end(&self, epoch: i32) {
+        if epoch == CLOSE_EPOCH {
+            self.close(Parting::GivesUp);
+        }
+    }
+
+    pub(super) fn close(&self, parting: Parting) {
+        self.member.leave(parting);
+        self.context.share_groups.sessions.lock().remove(&self.key);
+    }
+
+    pub(super) fn lock_ms(&self) -> i32 {
+        self.queue.settings().lock.as_millis().try_into().unwrap_or(i32::MAX)
+    }
+
+    /// Adds the partitions that a fetch names, and drops those that it forgets. The member reads those that it may and
+    /// can. Returns the codes of the other ones.
+    pub(super) fn choose_partitions(
+        &self,
+        client: &Client,
+        request: &Request,
+    ) -> Result<BTreeMap<Named, ErrorCode>, Failure> {
+        let (sessions, ids) = (&self.context.share_groups.sessions, self.context.topic_ids);
+        let before = sessions.lock().get_mut(&self.key).map(|session| session.places.clone()).unwrap_or_default();
+        let mut wanted =
+            BTreeSet::from_iter(before.iter().map(|place| (ids.of(place.stream), place.partition.to_wire())));
+        wanted.extend(
+            request
+                .topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().map(|partition| (it.topic_id, partition.partition_index))),
+        );
+        for (topic, index) in
+            request.forgotten_topics_data.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index)))
+        {
+            wanted.remove(&(topic, index));
+        }
+        let (mut places, mut read, mut errors) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        for of_topic in Vec::from_iter(wanted).chunk_by(|one, next| one.0 == next.0) {
+            let readable = Readable::of(client, of_topic[0].0);
+            for &named @ (topic, index) in of_topic {
+                let led = readable.led(index);
+                // A client names a partition only once. The session keeps one that this server may lead soon.
+                let place = ids
+                    .stream(topic)
+                    .zip(PartitionId::from_wire(index))
+                    .map(|(stream, partition)| Place { stream, partition });
+                places.extend(place.filter(|_| {
+                    !matches!(led, Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+                }));
+                read.extend(led.ok());
+                errors.extend(led.err().map(|code| (named, code)));
+            }
+        }
+        self.member.read_only(read);
+        let mut sessions = sessions.lock();
+        let session = sessions.get_mut(&self.key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        if !session.memory.try_resize(SESSION_BYTES + places.len() * PARTITION_BYTES) {
+            return Err(Failure::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, session.memory.refuse()));
+        }
+        session.places = places;
+        Ok(errors)
+    }
+}
+
+/// A session that replaces another one keeps its records.
+async fn open(client: &Client, admitted: &Authorized<()>, key: &SessionKey) -> Result<(), Failure> {
+    let (queues, share_groups, owner) =
+        (client.broker().queues(), &client.context.share_groups, Some(client.caller.owner()));
+    let queue =
+        queues.find(&key.group).await.map_err(|error| Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error))?;
+    let full = |reason: &dyn std::fmt::Display| Failure::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, reason);
+    let before = share_groups.sessions.lock().remove(key).filter(|before| before.member.queue().id == queue.id);
+    let (connection, epoch, places) = (client.number, OPEN_EPOCH, BTreeSet::new());
+    let session = match before {
+        Some(before) => ShareSession { connection, epoch, places, ..before },
+        None => {
+            let memory = share_groups
+                .memory
+                .try_take(owner, SESSION_BYTES)
+                .ok_or_else(|| full(&share_groups.memory.refuse(owner)))?;
+            let _slot = client.caller.open_subscription().map_err(|refusal| full(&refusal))?;
+            let member = queues.join_for_partitions(admitted, &queue, &key.member).map_err(|error| full(&error))?;
+            ShareSession { member: Arc::new(member), connection, epoch, places, memory, _slot }
+        }
+    };
+    share_groups.sessions.lock().insert(key.clone(), session);
+    Ok(())
+}

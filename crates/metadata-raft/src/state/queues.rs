@@ -1,0 +1,151 @@
+//! The queues of the cluster: names with settings and streams. What they have done is in the stream `__queues`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use liftbridge_auth::{Owner, Share};
+use liftbridge_types::{GroupId, InvalidQueueSetting, Offset, PartitionId, QueueSettings, StreamId, StreamName};
+
+use crate::command::QUEUES_MAX;
+
+/// So many first offsets take about as much memory as a queue without any.
+const STARTS_PER_PLACE: usize = 1000;
+
+/// One queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queue {
+    /// The index of its creation. So a new queue of the same name inherits nothing. 0 before it is applied.
+    pub id: u64,
+    /// The index of its last change.
+    pub version: u64,
+    /// Its name. It shares its rules with a consumer group of that name.
+    pub name: GroupId,
+    /// Whose share of the queues and of their memory it uses.
+    pub owner: Option<Owner>,
+    /// Its streams by name. They need not exist.
+    pub streams: BTreeMap<StreamName, QueuedStream>,
+    /// Whether Kafka's clients have used it as a share group. Then no other kind of Kafka's groups gets its name.
+    pub is_share_group: bool,
+    has_kafka_defaults: bool,
+    texts: BTreeMap<String, String>,
+    /// Follows from the two fields before.
+    settings: QueueSettings,
+}
+
+/// A stream of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuedStream {
+    /// The index at which the stream was added. So it begins anew if it is taken out and added again. 0 before it is
+    /// applied.
+    pub generation: u64,
+    /// The stream that had the name then.
+    pub stream_id: StreamId,
+    /// The first offset for the queue in each partition of that stream. Zeros at the end are left out.
+    pub starts: Vec<Offset>,
+}
+
+impl QueuedStream {
+    /// Added partitions, and a stream that was made again, begin at their first message.
+    pub fn start_in(&self, stream: StreamId, partition: PartitionId) -> Offset {
+        self.starts.get(partition.get() as usize).filter(|_| stream == self.stream_id).copied().unwrap_or_default()
+    }
+}
+
+impl Queue {
+    /// A queue without streams, with our defaults or with those of Kafka's share groups.
+    pub fn new(name: GroupId, owner: Option<Owner>, has_kafka_defaults: bool) -> Self {
+        let (streams, texts) = Default::default();
+        let settings = defaults(has_kafka_defaults);
+        Self { id: 0, version: 0, name, owner, streams, is_share_group: false, has_kafka_defaults, texts, settings }
+    }
+
+    /// Replaces all that was set. A name with a dot is a group config of Kafka that only Kafka's listener reads.
+    ///
+    /// # Errors
+    /// When a setting is not valid. Then nothing has changed.
+    pub fn set_texts(&mut self, texts: BTreeMap<String, String>) -> Result<(), InvalidQueueSetting> {
+        let mut settings = defaults(self.has_kafka_defaults);
+        texts.iter().filter(|(name, _)| !name.contains('.')).try_for_each(|(name, text)| settings.set(name, text))?;
+        (self.texts, self.settings) = (texts, settings);
+        Ok(())
+    }
+
+    /// What was set, by name.
+    pub fn texts(&self) -> &BTreeMap<String, String> {
+        &self.texts
+    }
+
+    /// The settings that apply.
+    pub fn settings(&self) -> &QueueSettings {
+        &self.settings
+    }
+
+    /// Whether a Kafka client has made it.
+    pub fn has_kafka_defaults(&self) -> bool {
+        self.has_kafka_defaults
+    }
+
+    /// How many of the cluster's [`QUEUES_MAX`] places it takes.
+    pub(crate) fn places(&self) -> u64 {
+        1 + (self.streams.values().map(|stream| stream.starts.len()).sum::<usize>() / STARTS_PER_PLACE) as u64
+    }
+}
+
+fn defaults(are_of_kafka: bool) -> QueueSettings {
+    if are_of_kafka { QueueSettings::of_share_group() } else { QueueSettings::default() }
+}
+
+/// All queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Queues {
+    by_name: BTreeMap<GroupId, Arc<Queue>>,
+    /// Follows from `by_name`.
+    by_id: BTreeMap<u64, Arc<Queue>>,
+    /// Follows from `by_name`: the places of each owner.
+    places: BTreeMap<Option<Owner>, u64>,
+}
+
+impl Queues {
+    /// The queue with this name.
+    pub fn get(&self, name: &str) -> Option<&Arc<Queue>> {
+        self.by_name.get(name)
+    }
+
+    /// The queue with this id.
+    pub fn with_id(&self, id: u64) -> Option<&Arc<Queue>> {
+        self.by_id.get(&id)
+    }
+
+    /// All of them, by name.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<Queue>> {
+        self.by_name.values()
+    }
+
+    /// The owner that takes the most places.
+    pub fn largest_owner(&self) -> Option<&Owner> {
+        self.places.iter().filter(|(owner, _)| owner.is_some()).max_by_key(|(_, places)| **places)?.0.as_ref()
+    }
+
+    /// An owner's part of the places.
+    pub fn share(&self, owner: Option<&Owner>) -> Share {
+        let held = owner.and_then(|owner| self.places.get(&Some(owner.clone()))).copied().unwrap_or(0);
+        Share { size: QUEUES_MAX.into(), used: self.places.values().sum(), held }
+    }
+
+    pub(crate) fn insert(&mut self, queue: Queue) {
+        self.remove(queue.id);
+        *self.places.entry(queue.owner.clone()).or_default() += queue.places();
+        let queue = Arc::new(queue);
+        self.by_id.insert(queue.id, Arc::clone(&queue));
+        self.by_name.insert(queue.name.clone(), queue);
+    }
+
+    pub(crate) fn remove(&mut self, id: u64) {
+        let Some(removed) = self.by_id.remove(&id) else { return };
+        self.by_name.remove(&removed.name);
+        match self.places.get_mut(&removed.owner) {
+            Some(places) if *places > removed.places() => *places -= removed.places(),
+            _ => drop(self.places.remove(&removed.owner)),
+        }
+    }
+}

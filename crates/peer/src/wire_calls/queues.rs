@@ -1,0 +1,251 @@
+//! The wire form of each call about queues. Heads and pages travel as they are stored.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Owner;
+use liftbridge_broker::{Batch, Classified as _};
+use liftbridge_proto::v1::{self, QueueAnswer, QueueStoreAction};
+use liftbridge_queues::{
+    AskProgress, ChangePartition, Changed, Handout, HandoutOutcome, Head, LedProgress, Original, Page, PartitionChange,
+    Place, Progress, QueueError, SettleTickets, Settlement, State, StoreAction, StoreAnswer, StoreCall, Take, Verdict,
+};
+use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId, Timestamp};
+
+use super::{Queue, Share, WireCall, wire};
+use crate::convert::Malformed;
+
+const ACTIONS: [(StoreAction, QueueStoreAction); 4] = [
+    (StoreAction::Describe, QueueStoreAction::Describe),
+    (StoreAction::Read, QueueStoreAction::Read),
+    (StoreAction::Load, QueueStoreAction::Load),
+    (StoreAction::Save, QueueStoreAction::Save),
+];
+
+impl WireCall for StoreCall {
+    wire! { QueueStoreRequest -> QueueAnswer;
+        |Self { queue, action, states }| {
+            let action = ACTIONS.iter().find(|(own, _)| *own == action).map_or(0, |(_, wire)| (*wire).into());
+            v1::QueueStoreRequest { queue, action, states: states.iter().map(wire_state).collect() }
+        };
+        |answer| answer.map_or_else(refused, |StoreAnswer { states, progress, is_full }| QueueAnswer {
+            states: states.iter().map(wire_state).collect(),
+            progress: progress.into_iter().map(wire_progress).collect(),
+            is_full,
+            ..QueueAnswer::default()
+        });
+        |_, wire| {
+            let known = ACTIONS.iter().find(|(_, action)| i32::from(*action) == wire.action);
+            let action = known.ok_or(Malformed { field: "action" })?.0;
+            Ok(Self { queue: wire.queue, action, states: all(wire.states, state)? })
+        };
+        |wire| unless_refused(wire, |QueueAnswer { states, progress: wires, is_full, .. }| {
+            Ok(StoreAnswer { states: all(states, state)?, progress: all(wires, progress)?, is_full })
+        });
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients(Queue::Decisions)
+    }
+}
+
+impl WireCall for Take {
+    const IS_LONG: bool = true;
+
+    wire! { QueueTakeRequest -> QueueAnswer;
+        |Self { queue, version, owner, limit, bytes_max, wait, holds_others }| {
+            let (owner, bytes_max) = (owner.map(|owner| owner.as_str().to_owned()), bytes_max as u64);
+            v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms: millis(wait), holds_others }
+        };
+        |answer| answer.map_or_else(refused, |handouts| QueueAnswer {
+            handouts: handouts.into_iter().map(wire_handout).collect(),
+            ..QueueAnswer::default()
+        });
+        |_, v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms, holds_others }| {
+            let (owner, bytes_max) = (owner.as_deref().and_then(Owner::parse), bytes_max.try_into().unwrap_or(usize::MAX));
+            Ok(Self { queue, version, owner, limit, bytes_max, wait: Duration::from_millis(wait_ms), holds_others })
+        };
+        |wire| unless_refused(wire, |wire| all(wire.handouts, handout));
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Reads(self.owner.as_ref(), |full| Err(QueueError::unavailable(full)))
+    }
+}
+
+impl WireCall for SettleTickets {
+    wire! { QueueSettleRequest -> QueueAnswer;
+        |Self { queue, settlements }| {
+            v1::QueueSettleRequest { queue, settlements: settlements.into_iter().map(wire_settlement).collect() }
+        };
+        |outcomes| {
+            let result = |it: HandoutOutcome| v1::RangeResult { over: wire_spans(it.over), is_in_doubt: it.is_in_doubt };
+            QueueAnswer { results: outcomes.into_iter().map(result).collect(), ..QueueAnswer::default() }
+        };
+        |_, wire| Ok(Self { queue: wire.queue, settlements: all(wire.settlements, settlement)? });
+        |wire| all(wire.results, |it| Ok(HandoutOutcome { over: spans(it.over), is_in_doubt: it.is_in_doubt }));
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients(Queue::Requests)
+    }
+}
+
+impl WireCall for AskProgress {
+    wire! { QueueProgressRequest -> QueueAnswer;
+        |Self { queue, wakes }| v1::QueueProgressRequest { queue, wakes };
+        |LedProgress { partitions, members, trouble }| {
+            let progress = partitions.into_iter().map(wire_progress).collect();
+            QueueAnswer { progress, members, trouble, ..QueueAnswer::default() }
+        };
+        |_, v1::QueueProgressRequest { queue, wakes }| Ok(Self { queue, wakes });
+        |wire| Ok(LedProgress { partitions: all(wire.progress, progress)?, members: wire.members, trouble: wire.trouble });
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients(Queue::Decisions)
+    }
+}
+
+impl WireCall for ChangePartition {
+    wire! { QueueChangeRequest -> QueueAnswer;
+        |Self { queue, version, place, change }| {
+            let (seek, originals) = match change {
+                PartitionChange::Seek(offset) => (Some(offset.get()), Vec::new()),
+                PartitionChange::Reopen(originals) => (None, wire_originals(originals)),
+            };
+            let (stream_id, partition) = (place.stream.get(), place.partition.get());
+            v1::QueueChangeRequest { queue, version, stream_id, partition, seek, originals }
+        };
+        |answer| answer.map_or_else(refused, |it| QueueAnswer { gone: wire_originals(it.gone), ..QueueAnswer::default() });
+        |_, wire| {
+            let reopen = || PartitionChange::Reopen(originals(wire.originals));
+            let change = wire.seek.map(Offset::new).map_or_else(reopen, PartitionChange::Seek);
+            Ok(Self { queue: wire.queue, version: wire.version, place: place(wire.stream_id, wire.partition)?, change })
+        };
+        |wire| unless_refused(wire, |wire| Ok(Changed { gone: originals(wire.gone) }));
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients(Queue::Requests)
+    }
+}
+
+fn refused(error: QueueError) -> QueueAnswer {
+    let refusal = v1::QueueRefusal { reason: error.class().reason.to_owned(), text: error.to_string() };
+    QueueAnswer { refusal: Some(refusal), ..QueueAnswer::default() }
+}
+
+/// For any other reason, the client asks again. Its own server then finds out what is wrong.
+fn unless_refused<T>(
+    mut wire: QueueAnswer,
+    read: impl FnOnce(QueueAnswer) -> Result<T, Malformed>,
+) -> Result<Result<T, QueueError>, Malformed> {
+    let Some(v1::QueueRefusal { reason, text }) = wire.refusal.take() else { return read(wire).map(Ok) };
+    let known =
+        [QueueError::HasMembers, QueueError::Full(text.clone())].into_iter().find(|it| it.class().reason == reason);
+    Ok(Err(known.unwrap_or(QueueError::Unavailable(text))))
+}
+
+fn all<W, T>(wires: Vec<W>, read: impl Fn(W) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
+    wires.into_iter().map(read).collect()
+}
+
+fn millis(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+fn place(stream: u64, partition: u32) -> Result<Place, Malformed> {
+    let partition = PartitionId::new(partition).ok_or(Malformed { field: "partition" })?;
+    Ok(Place { stream: StreamId::new(stream), partition })
+}
+
+fn head(bytes: &[u8]) -> Result<Head, Malformed> {
+    Head::decode(bytes).map_err(|error| Malformed { field: error.field })
+}
+
+fn wire_state(State { head, pages }: &State) -> v1::QueueStateChange {
+    v1::QueueStateChange { head: head.encode().into(), pages: pages.iter().map(|it| it.encode().into()).collect() }
+}
+
+fn state(wire: v1::QueueStateChange) -> Result<State, Malformed> {
+    let page = |bytes: Bytes| Page::decode(&bytes).map_err(|error| Malformed { field: error.field });
+    Ok(State { head: head(&wire.head)?, pages: all(wire.pages, page)? })
+}
+
+fn wire_progress(
+    Progress { head, oldest, given, waiting, leaving, open_since, trouble }: Progress,
+) -> v1::QueueProgress {
+    v1::QueueProgress { head: head.encode().into(), oldest: oldest.get(), given, waiting, leaving, open_since, trouble }
+}
+
+fn progress(wire: v1::QueueProgress) -> Result<Progress, Malformed> {
+    let v1::QueueProgress { head: bytes, oldest, given, waiting, leaving, open_since, trouble } = wire;
+    Ok(Progress { head: head(&bytes)?, oldest: Offset::new(oldest), given, waiting, leaving, open_since, trouble })
+}
+
+fn wire_spans(ranges: Vec<Range<Offset>>) -> Vec<v1::OffsetSpan> {
+    ranges.into_iter().map(|range| v1::OffsetSpan { start: range.start.get(), end: range.end.get() }).collect()
+}
+
+fn spans(wires: Vec<v1::OffsetSpan>) -> Vec<Range<Offset>> {
+    wires.into_iter().map(|span| Offset::new(span.start)..Offset::new(span.end)).collect()
+}
+
+fn wire_handout(Handout { place, batch, offsets, tries, serial, is_alone }: Handout) -> v1::QueueHandout {
+    let (stream_id, partition, batch) = (place.stream.get(), place.partition.get(), batch.bytes().clone());
+    v1::QueueHandout {
+        stream_id,
+        partition,
+        offsets: wire_spans(offsets),
+        tries: tries.into(),
+        serial,
+        is_alone,
+        batch,
+    }
+}
+
+fn handout(wire: v1::QueueHandout) -> Result<Handout, Malformed> {
+    Ok(Handout {
+        place: place(wire.stream_id, wire.partition)?,
+        batch: Batch::verify(&wire.batch).map_err(|_| Malformed { field: "batch" })?,
+        offsets: spans(wire.offsets),
+        tries: wire.tries.try_into().map_err(|_| Malformed { field: "tries" })?,
+        serial: wire.serial,
+        is_alone: wire.is_alone,
+    })
+}
+
+fn wire_settlement(Settlement { place, offsets, serial, verdict }: Settlement) -> v1::QueueSettlement {
+    let name = verdict.name().to_owned();
+    let (error, delay) = match verdict {
+        Verdict::Retry { error, delay } => (error, delay),
+        Verdict::Reject { error, .. } => (error, None),
+        Verdict::Ack | Verdict::Extend | Verdict::Release => (String::new(), None),
+    };
+    let (stream_id, partition) = (place.stream.get(), place.partition.get());
+    let (start, end, delay_ms) = (offsets.start.get(), offsets.end.get(), delay.map(millis));
+    v1::QueueSettlement { stream_id, partition, start, end, serial, verdict: name, error, delay_ms }
+}
+
+fn settlement(wire: v1::QueueSettlement) -> Result<Settlement, Malformed> {
+    let verdict = Verdict::named(&wire.verdict, &wire.error, wire.delay_ms.map(Duration::from_millis));
+    Ok(Settlement {
+        place: place(wire.stream_id, wire.partition)?,
+        offsets: Offset::new(wire.start)..Offset::new(wire.end),
+        serial: wire.serial,
+        verdict: verdict.map_err(|_| Malformed { field: "verdict" })?,
+    })
+}
+
+fn wire_originals(originals: Vec<Original>) -> Vec<v1::QueueOriginal> {
+    originals.into_iter().map(|it| v1::QueueOriginal { offset: it.offset.get(), time: it.time.as_nanos() }).collect()
+}
+
+fn originals(wires: Vec<v1::QueueOriginal>) -> Vec<Original> {
+    wires
+        .into_iter()
+        .map(|it| Original { offset: Offset::new(it.offset), time: Timestamp::from_nanos(it.time) })
+        .collect()
+}

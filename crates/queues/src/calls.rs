@@ -1,0 +1,172 @@
+//! What one server asks another about a queue. The server of the client has checked its rights.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::Batch;
+use liftbridge_types::{Offset, Timestamp};
+
+use crate::state::{Place, Progress, State};
+use crate::ticket::Settlement;
+
+/// A request to the [`Store`](crate::Store) that has the states of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreCall {
+    /// The id of the queue.
+    pub queue: u64,
+    /// What to do.
+    pub action: StoreAction,
+    /// The states, or their heads.
+    pub states: Vec<State>,
+}
+
+/// What a [`StoreCall`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreAction {
+    /// Returns these states, and refuses the writes of all earlier loads. A state that does not exist becomes the one
+    /// in the call. One that a later leadership has loaded is left out.
+    Load,
+    /// Stores these changes, and returns the heads of those that were not refused.
+    Save,
+    /// Returns those of these states that exist.
+    Read,
+    /// Returns the progress of all states of the queue.
+    Describe,
+}
+
+/// The answer to a [`StoreCall`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreAnswer {
+    /// See [`StoreAction`].
+    pub states: Vec<State>,
+    /// See [`StoreAction::Describe`].
+    pub progress: Vec<Progress>,
+    /// Whether the store's server has no memory for more open messages of the queue.
+    pub is_full: bool,
+}
+
+/// Asks a leader for messages, for a member without a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Take {
+    /// The id of the queue.
+    pub queue: u64,
+    /// The version of the queue whose streams the client may read.
+    pub version: u64,
+    /// The client.
+    pub owner: Option<Owner>,
+    /// The most messages. With 0, the call only waits until there is one.
+    pub limit: u64,
+    /// About the most bytes.
+    pub bytes_max: usize,
+    /// How long to wait for the first message.
+    pub wait: Duration,
+    /// Whether the member has messages of other leaders. Then it gets no suspect.
+    pub holds_others: bool,
+}
+
+/// Messages of one partition that are given together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Handout {
+    /// The partition.
+    pub place: Place,
+    /// Has these messages and no others.
+    pub batch: Batch,
+    /// Their offsets, ascending.
+    pub offsets: Vec<Range<Offset>>,
+    /// The number of this try, from 1.
+    pub tries: u16,
+    /// See [`Ticket::serial`](crate::Ticket::serial).
+    pub serial: u64,
+    /// Whether it is a suspect, which its member must hold alone.
+    pub is_alone: bool,
+}
+
+impl Handout {
+    /// The number of its messages.
+    pub fn count(&self) -> u64 {
+        self.batch.header().record_count.into()
+    }
+
+    /// About the size of its messages without compression.
+    pub fn plain_bytes(&self) -> usize {
+        self.batch.unpacked_bytes().max(self.batch.bytes().len())
+    }
+}
+
+/// Hands verdicts to the leader of their partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettleTickets {
+    /// The id of the queue.
+    pub queue: u64,
+    /// The verdicts.
+    pub settlements: Vec<Settlement>,
+}
+
+/// What has become of one [`Settlement`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HandoutOutcome {
+    /// The messages whose ticket no longer counts.
+    pub over: Vec<Range<Offset>>,
+    /// Whether the verdict for the other ones was not confirmed. They may come again.
+    pub is_in_doubt: bool,
+}
+
+/// Asks a leader about a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AskProgress {
+    /// The id of the queue.
+    pub queue: u64,
+    /// Whether the leader loads the queue, because dead letters wait.
+    pub wakes: bool,
+}
+
+/// A queue as one leader knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LedProgress {
+    /// The partitions that it has loaded.
+    pub partitions: Vec<Progress>,
+    /// The names of the members that it has.
+    pub members: Vec<String>,
+    /// Why it cannot load, save or copy.
+    pub trouble: Option<String>,
+}
+
+/// An operator's change of one partition, for its leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangePartition {
+    /// The id of the queue.
+    pub queue: u64,
+    /// The version of the queue that the caller knows.
+    pub version: u64,
+    /// The partition.
+    pub place: Place,
+    /// The change.
+    pub change: PartitionChange,
+}
+
+/// What an operator changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PartitionChange {
+    /// All messages before this offset are done, and no others.
+    Seek(Offset),
+    /// These messages are open again, without tries.
+    Reopen(Vec<Original>),
+}
+
+/// The message that a dead letter is a copy of. Its time tells it from another message at the same offset, also after
+/// a restore, which gives its stream another id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Original {
+    /// Its offset.
+    pub offset: Offset,
+    /// Its time.
+    pub time: Timestamp,
+}
+
+/// The answer to a [`ChangePartition`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    /// The originals that the partition no longer has.
+    pub gone: Vec<Original>,
+}

@@ -1,0 +1,116 @@
+//! Writes the changes of all partitions together. One write is under way at a time, and later changes share the next.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Dispatcher;
+use crate::state::{Head, Open, Page, Place, State};
+
+/// Stands for the changes of a partition up to one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    place: Place,
+    term: u64,
+    write: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    /// The number of the newest write that has begun.
+    count: u64,
+    /// The partitions for the next write.
+    wanted: BTreeSet<Place>,
+    under_way: BTreeMap<Place, Written>,
+}
+
+/// What the write under way has of a partition.
+#[derive(Debug)]
+struct Written {
+    pages: BTreeSet<u64>,
+    done_count: u64,
+}
+
+impl Writes {
+    pub(super) fn is_idle(&self) -> bool {
+        self.wanted.is_empty() && self.under_way.is_empty()
+    }
+
+    pub(super) fn forget(&mut self, place: Place) {
+        self.wanted.remove(&place);
+        self.under_way.remove(&place);
+    }
+}
+
+impl Dispatcher {
+    /// Puts a partition into the next write, and returns the number of that write.
+    pub(super) fn save(&mut self, place: Place) -> u64 {
+        self.writes.wanted.insert(place);
+        self.writes.count + 1
+    }
+
+    /// These messages, which were taken out of the open ranges, are done. Returns the head for counting them.
+    pub(super) fn finish(&mut self, place: Place, open: &Open) -> &mut Head {
+        self.save(place);
+        let partition = self.touch(place, &open.offsets);
+        partition.unsaved_count += open.count();
+        &mut partition.head
+    }
+
+    /// The receipt for all changes of a partition so far. `None` if they are committed.
+    pub fn receipt(&self, place: Place) -> Option<Receipt> {
+        let write = match self.writes.wanted.contains(&place) {
+            true => self.writes.count + 1,
+            false => self.writes.under_way.get(&place).map(|_| self.writes.count)?,
+        };
+        Some(Receipt { place, term: self.head(place)?.term, write })
+    }
+
+    /// Whether the changes are committed. `None` while that is open. `false` = this server will never learn it.
+    pub fn is_saved(&self, Receipt { place, term, write }: Receipt) -> Option<bool> {
+        match self.partitions.get(&place).filter(|partition| partition.head.term == term) {
+            Some(partition) => (partition.saved_write >= write).then_some(true),
+            None => Some(false),
+        }
+    }
+
+    /// Whether [`Self::begin_write`] has something to write.
+    pub fn wants_write(&self) -> bool {
+        !self.writes.wanted.is_empty() && self.writes.under_way.is_empty()
+    }
+
+    /// The changes since the last committed write. The caller tells [`Self::end_write`] what became of them.
+    pub fn begin_write(&mut self) -> Vec<State> {
+        self.writes.count += 1;
+        let mut states = Vec::new();
+        for place in std::mem::take(&mut self.writes.wanted) {
+            let Some(partition) = self.partitions.get_mut(&place) else { continue };
+            let pages = std::mem::take(&mut partition.changed_pages);
+            let page = |&number: &u64| {
+                let span = Page::span(number);
+                Page { number, open: self.open.overlapping(place, &span).filter_map(|it| it.within(&span)).collect() }
+            };
+            partition.head.write += 1;
+            states.push(State { head: partition.head, pages: pages.iter().map(page).collect() });
+            self.writes.under_way.insert(place, Written { pages, done_count: partition.unsaved_count });
+        }
+        states
+    }
+
+    /// Ends the write under way. `stored` has the partitions that the store has taken. It has given the other ones to
+    /// another leader. `None` = the outcome is not known, so the next write has these changes again.
+    pub fn end_write(&mut self, stored: Option<&BTreeSet<Place>>) {
+        for (place, Written { pages, done_count }) in std::mem::take(&mut self.writes.under_way) {
+            let Some(partition) = self.partitions.get_mut(&place) else { continue };
+            match stored.map(|stored| stored.contains(&place)) {
+                Some(true) => {
+                    (partition.saved_write, partition.head.confirmed) = (self.writes.count, partition.head.write);
+                    partition.unsaved_count -= done_count;
+                }
+                Some(false) => self.unload(place),
+                None => {
+                    partition.changed_pages.extend(pages);
+                    self.save(place);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! The rules of a queue, case by case. `histories` runs them against a store that fails.
+
+mod histories;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, QueueSettings, StreamId};
+
+use super::*;
+use crate::error::QueueError;
+use crate::state::{Reason, StateId};
+use crate::ticket::{Settlement, Verdict};
+
+fn place(partition: u32) -> Place {
+    Place { stream: StreamId::new(1), partition: PartitionId::new(partition).unwrap() }
+}
+
+fn span(range: Range<u64>) -> Range<Offset> {
+    Offset::new(range.start)..Offset::new(range.end)
+}
+
+fn head(partition: u32, epoch: u64) -> Head {
+    Head::new(StateId { queue: 1, generation: 1, place: place(partition) }, LeaderEpoch::new(epoch), Offset::ZERO)
+}
+
+fn settings(texts: &[(&str, &str)]) -> QueueSettings {
+    let mut settings = QueueSettings::default();
+    [("dead-letter", "dead"), ("retry", "0")].iter().chain(texts).for_each(|it| settings.set(it.0, it.1).unwrap());
+    settings
+}
+
+/// A queue with one partition of 100 messages.
+fn queue(texts: &[(&str, &str)]) -> Dispatcher {
+    let mut queue = Dispatcher::new(settings(texts), 0);
+    queue.load(State { head: head(0, 1), pages: Vec::new() }, Offset::MAX);
+    queue.note_end(place(0), Offset::new(100));
+    queue
+}
+
+fn retry() -> Verdict {
+    Verdict::Retry { error: "no".to_owned(), delay: None }
+}
+
+impl Dispatcher {
+    fn member(&mut self) -> MemberId {
+        self.join(String::new(), Interest::StreamsAt(1), true)
+    }
+
+    fn take(&mut self, member: MemberId, limit: u64) -> Option<Given> {
+        let offer = self.offer(member, &[])?;
+        self.give(member, &offer, std::slice::from_ref(&offer.offsets), Offset::MAX, limit)
+    }
+
+    fn taken(&mut self, member: MemberId, limit: u64) -> Option<(Range<u64>, u16)> {
+        self.take(member, limit).map(|it| (it.offsets[0].start.get()..it.offsets[0].end.get(), it.tries))
+    }
+
+    /// Returns whether the ticket has counted.
+    fn answer(&mut self, given: &Given, verdict: Verdict) -> bool {
+        let settlement =
+            Settlement { place: place(0), offsets: given.offsets[0].clone(), serial: given.serial, verdict };
+        self.settle(&settlement).over.is_empty()
+    }
+
+    fn commit(&mut self) {
+        let places = BTreeSet::from_iter(self.begin_write().iter().map(|state| state.head.id.place));
+        self.end_write(Some(&places));
+    }
+
+    fn totals(&self) -> crate::Totals {
+        self.head(place(0)).unwrap().totals
+    }
+}
+
+#[test]
+fn a_retry_comes_after_its_delay_and_before_new_messages() {
+    let mut queue = queue(&[("retry", "1s,10s")]);
+    let (member, mut now) = (queue.member(), 0);
+    let mut given = queue.take(member, 1).unwrap();
+    for (tries, delay) in [(2, 1000), (3, 10_000), (4, 10_000)] {
+        queue.answer(&given, retry());
+        let due = queue.deadline().unwrap();
+        assert!((delay..=delay * 6 / 5 + 1).contains(&(due - now)), "{due}");
+        queue.pass_time(due - 1);
+        assert!(queue.offer(member, &[]).unwrap().is_new);
+        queue.pass_time(due);
+        (given, now) = (queue.take(member, 5).unwrap(), due);
+        assert_eq!((&given.offsets[..], given.tries), (&[span(0..1)][..], tries));
+    }
+}
+
+#[test]
+fn a_late_ack_counts_until_the_message_is_given_again() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let [first, second] = [(); 2].map(|()| queue.take(member, 1).unwrap());
+    queue.pass_time(30_000);
+    assert!(!queue.answer(&second, Verdict::Extend));
+    let again = queue.take(member, 1).unwrap();
+    assert!(!queue.answer(&first, Verdict::Ack));
+    assert!(queue.answer(&second, Verdict::Ack) && queue.answer(&again, Verdict::Ack));
+    assert!(!queue.answer(&again, Verdict::Ack));
+}
+
+#[test]
+fn a_release_takes_the_try_back_and_ends_the_ticket() {
+    let mut queue = queue(&[("tries", "1")]);
+    let member = queue.member();
+    let given = queue.take(member, 3).unwrap();
+    queue.answer(&given, Verdict::Release);
+    assert_eq!(queue.taken(member, 9), Some((0..3, 1)));
+    assert!(!queue.answer(&given, Verdict::Ack));
+}
+
+#[test]
+fn an_extension_begins_the_lock_anew() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let given = queue.take(member, 1).unwrap();
+    queue.pass_time(20_000);
+    queue.answer(&given, Verdict::Extend);
+    assert_eq!(queue.deadline(), Some(50_000));
+}
+
+#[test]
+fn a_message_that_kills_its_reader_dies_alone() {
+    for tries in ["2", "3", "5"] {
+        let mut queue = queue(&[("tries", tries)]);
+        let mut member = queue.member();
+        while let Some(given) = queue.take(member, 10) {
+            if given.offsets[0].contains(&Offset::new(13)) {
+                queue.leave(member, Parting::Vanishes);
+                member = queue.member();
+            } else {
+                queue.answer(&given, Verdict::Ack);
+            }
+        }
+        queue.commit();
+        let dead = Vec::from_iter(queue.leaving(None).map(|it| (it.offsets, it.tries.to_string())));
+        assert_eq!((dead, queue.totals().acked), (vec![(span(13..14), tries.to_owned())], 99));
+    }
+}
+
+#[test]
+fn one_busy_member_is_drained_for_a_suspect_and_the_others_go_on() {
+    let mut queue = queue(&[]);
+    let [one, other] = [(); 2].map(|()| queue.member());
+    let held = [one, other].map(|member| queue.take(member, 1).unwrap());
+    for _ in 0..2 {
+        let killed = queue.member();
+        queue.take(killed, 1);
+        queue.leave(killed, Parting::Vanishes);
+    }
+    assert_eq!((queue.taken(one, 1), queue.taken(other, 1)), (None, Some((3..4, 1))));
+    queue.answer(&held[0], Verdict::Ack);
+    assert_eq!((queue.taken(one, 9), queue.taken(one, 9)), (Some((2..3, 3)), None));
+}
+
+#[test]
+fn a_message_is_copied_only_after_it_is_stored_as_leaving() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let given = queue.take(member, 1).unwrap();
+    queue.answer(&given, Verdict::Reject { error: "bad".to_owned(), reason: Reason::Rejected });
+    queue.begin_write();
+    queue.end_write(None);
+    assert_eq!(queue.leaving(None).next(), None);
+    queue.commit();
+    let leaving = queue.leaving(None).next().unwrap();
+    assert_eq!((leaving.death.error.as_str(), queue.progress()[0].oldest), ("bad", Offset::ZERO));
+    queue.end_leaving(&leaving, Fate::Copied);
+    assert_eq!((queue.totals().dead, queue.progress()[0].oldest), ([0, 1, 0], Offset::new(1)));
+}
+
+#[test]
+fn a_replay_that_overtakes_the_end_of_leaving_is_not_lost() {
+    let mut queue = queue(&[("tries", "1")]);
+    let member = queue.member();
+    let given = queue.take(member, 1).unwrap();
+    queue.answer(&given, retry());
+    queue.commit();
+    let leaving = queue.leaving(None).next().unwrap();
+    queue.reopen(place(0), &[Offset::ZERO]).unwrap();
+    queue.end_leaving(&leaving, Fate::Copied);
+    assert_eq!(queue.taken(member, 9), Some((0..1, 1)));
+}
+
+#[test]
+fn at_a_limit_only_retries_are_given_and_the_progress_says_why() {
+    let mut queue = queue(&[("open-max", "4")]);
+    let member = queue.member();
+    let [acked, failed] = [3, 9].map(|limit| queue.take(member, limit).unwrap());
+    queue.answer(&acked, Verdict::Ack);
+    assert_eq!(queue.taken(member, 9), None, "the acks are not stored");
+    assert!(queue.progress()[0].trouble.as_ref().unwrap().contains("`open-max`"));
+    queue.commit();
+    queue.set_room(0);
+    queue.answer(&failed, retry());
+    assert_eq!((queue.taken(member, 9), queue.taken(member, 9)), (Some((3..4, 2)), None));
+    assert!(queue.progress()[0].trouble.as_ref().unwrap().contains("`limits.queues.bytes`"));
+}
+
+#[test]
+fn offsets_without_a_message_are_done_and_only_removed_messages_are_missed() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let offer = queue.offer(member, &[]).unwrap();
+    queue.miss(&offer, Offset::new(10));
+    let offer = queue.offer(member, &[]).unwrap();
+    let given = queue.give(member, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
+    assert_eq!(given.offsets, [span(10..12), span(20..23)]);
+    queue.answer(&given, retry());
+    let offer = queue.offer(member, &[]).unwrap();
+    assert_eq!(queue.give(member, &offer, &[span(11..12)], Offset::new(40), 5).unwrap().offsets, [span(11..12)]);
+    assert_eq!((queue.totals().missed, queue.progress()[0].open_count()), (11, 4));
+}
+
+#[test]
+fn a_retry_that_cannot_be_read_holds_up_no_other_message() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let given = queue.take(member, 1).unwrap();
+    queue.answer(&given, retry());
+    let offer = queue.offer(member, &[]).unwrap();
+    queue.postpone(&offer, Duration::from_secs(1), Some("damaged".to_owned()));
+    assert_eq!(queue.taken(member, 1), Some((1..2, 1)));
+    queue.pass_time(1000);
+    assert_eq!(queue.taken(member, 1), Some((0..1, 2)));
+}
+
+#[test]
+fn the_acks_of_a_share_consumer_count_together_or_not_at_all() {
+    let mut queue = queue(&[]);
+    let [one, other] = [(); 2].map(|()| queue.member());
+    [one, other].iter().for_each(|member| drop(queue.take(*member, 5)));
+    let acks = |range| [(span(0..2), Verdict::Ack), (span(range), Verdict::Ack)];
+    assert_eq!(queue.settle_held(one, place(0), &acks(2..6)), Err(NotHeld::Over));
+    assert_eq!(queue.totals().acked, 0);
+    assert!(queue.settle_held(one, place(0), &acks(2..5)).is_ok());
+    assert!(queue.settle_held(other, place(0), &acks(4..10)).is_ok(), "offsets before the oldest open one pass");
+    assert_eq!(queue.totals().acked, 10);
+}
+
+#[test]
+fn a_message_wakes_only_the_first_member_that_reads_its_partition() {
+    let mut queue = queue(&[]);
+    let elsewhere = queue.join(String::new(), Interest::Partitions([place(1)].into()), true);
+    let [first, second] = [(); 2].map(|()| queue.member());
+    [elsewhere, first, second].iter().for_each(|member| queue.wait(*member));
+    assert_eq!(queue.next_to_wake(), Some(first));
+    queue.take(first, 100);
+    assert_eq!(queue.next_to_wake(), None);
+}
+
+#[test]
+fn partitions_take_turns() {
+    let mut queue = queue(&[]);
+    queue.load(State { head: head(1, 1), pages: Vec::new() }, Offset::MAX);
+    queue.note_end(place(1), Offset::new(100));
+    let member = queue.member();
+    let order = [(); 3].map(|()| {
+        let place = queue.offer(member, &[]).unwrap().place;
+        queue.take(member, 1).map(|_| place)
+    });
+    assert_eq!(order, [0, 1, 0].map(|partition| Some(place(partition))));
+}
+
+#[test]
+fn a_seek_needs_a_queue_without_members() {
+    let mut queue = queue(&[]);
+    let member = queue.member();
+    let given = queue.take(member, 50).unwrap();
+    assert_eq!(queue.seek(place(0), Offset::new(20)), Err(QueueError::HasMembers));
+    queue.leave(member, Parting::KeepsLocks);
+    queue.seek(place(0), Offset::new(20)).unwrap();
+    let member = queue.member();
+    assert_eq!(queue.taken(member, 9), Some((20..29, 1)));
+    assert!(!queue.answer(&given, Verdict::Ack));
+}
+
+#[test]
+fn a_new_leader_forgets_what_its_log_has_lost_and_does_not_wait_for_its_slow_clock() {
+    let mut before = queue(&[("retry", "10s")]);
+    before.pass_time(3_600_000);
+    let member = before.member();
+    let given = before.take(member, 50).unwrap();
+    before.answer(&given, retry());
+
+    let mut queue = Dispatcher::new(settings(&[]), 0);
+    queue.load(before.begin_write().remove(0), Offset::new(30));
+    queue.note_end(place(0), Offset::new(100));
+    queue.pass_time(12_000);
+    let member = queue.member();
+    assert_eq!((queue.taken(member, 99), queue.taken(member, 99)), (Some((0..30, 2)), Some((30..100, 1))));
+}

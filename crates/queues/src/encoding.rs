@@ -1,0 +1,175 @@
+//! The bytes of heads and pages, in `__queues` and between servers. Each number is an unsigned LEB128.
+//!
+//! ```text
+//! id     queue  generation  stream  partition
+//! head   id  leader epoch  term  write  confirmed  reach  reach epoch  8 totals
+//! page   number  range ...
+//! range  start in the page  count  tries  silences  opened at  phase
+//! phase  0 (free)  |  1 (waiting)  due  delay  |  2 (leaving)  reason  at  error
+//! text   length  UTF-8
+//! ```
+//!
+//! Times are milliseconds since 1970. All tags are persisted, never reuse one. `store/record` has the records.
+
+use std::sync::Arc;
+
+use liftbridge_keeper::Millis;
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
+use thiserror::Error;
+
+use crate::state::{Death, Head, Open, Page, Phase, Place, Reason, StateId, Totals};
+
+const FREE: u64 = 0;
+const WAITING: u64 = 1;
+const LEAVING: u64 = 2;
+
+/// The bytes are not what this version writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("`{field}` of a queue's state is missing or out of range")]
+pub struct Malformed {
+    /// The first wrong field.
+    pub field: &'static str,
+}
+
+pub(crate) fn put(bytes: &mut Vec<u8>, numbers: impl IntoIterator<Item = u64>) {
+    for mut number in numbers {
+        while number >= 0x80 {
+            bytes.push(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        bytes.push(number.to_le_bytes()[0]);
+    }
+}
+
+pub(crate) fn put_text(bytes: &mut Vec<u8>, text: &str) {
+    put(bytes, [text.len() as u64]);
+    bytes.extend_from_slice(text.as_bytes());
+}
+
+/// The bytes that are not read yet.
+pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Reader<'a> {
+    pub(crate) fn number<T: TryFrom<u64>>(&mut self, field: &'static str) -> Result<T, Malformed> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = *self.0.split_off_first().ok_or(Malformed { field })?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return T::try_from(number).map_err(|_| Malformed { field });
+            }
+        }
+        Err(Malformed { field })
+    }
+
+    pub(crate) fn text(&mut self, field: &'static str) -> Result<&'a str, Malformed> {
+        let length: usize = self.number(field)?;
+        self.0.split_off(..length).and_then(|bytes| str::from_utf8(bytes).ok()).ok_or(Malformed { field })
+    }
+}
+
+fn time(time: Millis) -> u64 {
+    time.try_into().unwrap_or(0)
+}
+
+impl StateId {
+    pub(crate) fn write(&self, bytes: &mut Vec<u8>) {
+        put(bytes, [self.queue, self.generation, self.place.stream.get(), self.place.partition.get().into()]);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (queue, generation) = (reader.number("queue")?, reader.number("generation")?);
+        let stream = StreamId::new(reader.number("stream")?);
+        let partition = PartitionId::new(reader.number("partition")?).ok_or(Malformed { field: "partition" })?;
+        Ok(Self { queue, generation, place: Place { stream, partition } })
+    }
+}
+
+impl Head {
+    /// Its bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.id.write(&mut bytes);
+        put(&mut bytes, [self.leader_epoch.get(), self.term, self.write, self.confirmed]);
+        put(&mut bytes, [self.reach.get(), self.reach_epoch.get()]);
+        put(&mut bytes, self.totals.to_numbers());
+        bytes
+    }
+
+    /// The head with these bytes.
+    ///
+    /// # Errors
+    /// See [`Malformed`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        Self::read(&mut Reader(bytes))
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (id, leader_epoch) = (StateId::read(reader)?, LeaderEpoch::new(reader.number("leader epoch")?));
+        let (term, write, confirmed) = (reader.number("term")?, reader.number("write")?, reader.number("confirmed")?);
+        let reach = Offset::new(reader.number("reach")?);
+        let reach_epoch = LeaderEpoch::new(reader.number("reach epoch")?);
+        let mut totals = Totals::default().to_numbers();
+        for total in &mut totals {
+            *total = reader.number("total")?;
+        }
+        Ok(Self { id, leader_epoch, term, write, confirmed, reach, reach_epoch, totals: Totals::from_numbers(totals) })
+    }
+}
+
+impl Page {
+    /// Its bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let (mut bytes, first) = (Vec::new(), Self::span(self.number).start);
+        put(&mut bytes, [self.number]);
+        for open in &self.open {
+            let tries = open.tries.saturating_sub(matches!(open.phase, Phase::Given { .. }).into());
+            let start = open.offsets.start.since(first);
+            put(&mut bytes, [start, open.count(), tries.into(), open.silences.into(), time(open.opened_at)]);
+            match &open.phase {
+                Phase::Free | Phase::Given { .. } => put(&mut bytes, [FREE]),
+                Phase::Waiting { due, delay } => put(&mut bytes, [WAITING, time(*due), time(*delay)]),
+                Phase::Leaving { death, .. } => {
+                    put(&mut bytes, [LEAVING, death.reason as u64, time(death.at)]);
+                    put_text(&mut bytes, &death.error);
+                }
+            }
+        }
+        bytes
+    }
+
+    /// The page with these bytes.
+    ///
+    /// # Errors
+    /// See [`Malformed`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader(bytes);
+        let mut page = Self { number: reader.number("page")?, open: Vec::new() };
+        let span = Self::span(page.number);
+        while !reader.0.is_empty() {
+            let start = span.start.plus(reader.number("start")?);
+            let offsets = start..start.plus(reader.number("count")?);
+            let follows = page.open.last().is_none_or(|before| before.offsets.end <= start);
+            if !follows || offsets.is_empty() || offsets.end > span.end {
+                return Err(Malformed { field: "range" });
+            }
+            let (tries, silences) = (reader.number("tries")?, reader.number("silences")?);
+            let opened_at = reader.number("opened at")?;
+            page.open.push(Open { offsets, tries, silences, opened_at, serial: 0, phase: read_phase(&mut reader)? });
+        }
+        Ok(page)
+    }
+}
+
+fn read_phase(reader: &mut Reader<'_>) -> Result<Phase, Malformed> {
+    Ok(match reader.number("phase")? {
+        FREE => Phase::Free,
+        WAITING => Phase::Waiting { due: reader.number("due")?, delay: reader.number("delay")? },
+        LEAVING => {
+            let reason = *Reason::ALL.get(reader.number::<usize>("reason")?).ok_or(Malformed { field: "reason" })?;
+            let death = Death { reason, at: reader.number("at")?, error: reader.text("error")?.to_owned() };
+            Phase::Leaving { death: Arc::new(death), write: 0 }
+        }
+        _ => return Err(Malformed { field: "phase" }),
+    })
+}

@@ -1,0 +1,76 @@
+//! Which dead letters of one partition wait for a replay. It is a state like that of a queue: the letters from `reach`
+//! on were never looked at, and the open ones were passed by a filter. So no letter is replayed twice, whatever the
+//! filters of the replays are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use liftbridge_types::Offset;
+
+use crate::state::{Head, Page, State};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Replays {
+    head: Head,
+    pages: BTreeMap<u64, Page>,
+    changed: BTreeSet<u64>,
+}
+
+impl Replays {
+    /// Begins with a stored state.
+    pub fn new(State { head, pages }: State) -> Self {
+        Self { head, pages: pages.into_iter().map(|page| (page.number, page)).collect(), changed: BTreeSet::new() }
+    }
+
+    /// The first offset that no replay has looked at.
+    pub fn reach(&self) -> Offset {
+        self.head.reach
+    }
+
+    /// The first offset from `from` on whose letter may wait.
+    pub fn next_waiting(&self, from: Offset) -> Offset {
+        let mut later = self.pages.range(Page::number_of(from)..).flat_map(|(_, page)| &page.open);
+        later.find(|open| open.offsets.end > from).map_or(self.head.reach, |open| open.offsets.start).max(from)
+    }
+
+    /// Of the offsets in `span`, only these wait. The span must not begin after [`Self::reach`].
+    pub fn note(&mut self, span: &Range<Offset>, waiting: &BTreeSet<Offset>) {
+        let known = self.pages.range(Page::number_of(span.start)..=Page::number_of(span.end.max(span.start)));
+        let numbers = known.map(|(number, _)| *number).chain(waiting.iter().copied().map(Page::number_of));
+        for number in BTreeSet::from_iter(numbers) {
+            let others = self.pages.get(&number).into_iter().flat_map(Page::offsets).filter(|it| !span.contains(it));
+            let offsets = BTreeSet::from_iter(others.chain(waiting.range(Page::span(number)).copied()));
+            self.pages.insert(number, Page::with_open(number, offsets));
+            self.changed.insert(number);
+        }
+        self.head.reach = self.head.reach.max(span.end);
+    }
+
+    /// The first write after the load.
+    pub fn into_change(mut self) -> State {
+        let pages = self.changed.iter().filter_map(|number| self.pages.remove(number)).collect();
+        State { head: Head { write: 1, reach_epoch: self.head.leader_epoch, ..self.head }, pages }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{LeaderEpoch, PartitionId, StreamId};
+
+    use super::*;
+    use crate::state::{Place, StateId};
+
+    #[test]
+    fn a_letter_that_a_filter_has_passed_waits_for_a_later_replay() {
+        let place = Place { stream: StreamId::new(1), partition: PartitionId::default() };
+        let head = Head::new(StateId { queue: 1, generation: 0, place }, LeaderEpoch::default(), Offset::ZERO);
+        let mut replays = Replays::new(State { head, pages: Vec::new() });
+        let next = |replays: &Replays| [0, 6, 2001, 3001].map(|from| replays.next_waiting(Offset::new(from)).get());
+
+        replays.note(&(Offset::ZERO..Offset::new(3000)), &[5, 2000].map(Offset::new).into());
+        assert_eq!(next(&replays), [5, 2000, 3000, 3001]);
+        replays.note(&(Offset::new(5)..Offset::new(6)), &BTreeSet::new());
+        assert_eq!(next(&Replays::new(replays.into_change())), [2000, 2000, 3000, 3001]);
+    }
+}

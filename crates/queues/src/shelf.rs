@@ -1,0 +1,100 @@
+//! Batches that were read for a queue. Members take a few messages at a time, and a batch can have thousands. So a
+//! large batch is halved until its first part is small. Cutting each handout from the whole would take quadratic time.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use liftbridge_commitlog::{Batch, BatchError, Record};
+use liftbridge_types::Offset;
+
+use crate::state::push_offset;
+
+/// A batch with no more records is not halved for the sake of their number.
+const SMALL_RECORDS_MAX: u64 = 64;
+
+/// How much a member takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Want {
+    /// The most messages.
+    pub count: u64,
+    /// About the most bytes. The first message may have more.
+    pub bytes: usize,
+    /// Whether it takes more new messages than `count`, up to the end of their batch.
+    pub takes_whole_batches: bool,
+}
+
+/// The result of one read.
+#[derive(Debug)]
+pub struct Shelf {
+    /// The log has no message from here to the first batch.
+    start: Offset,
+    batches: VecDeque<Batch>,
+}
+
+/// A batch, and the offsets in it that have a message.
+#[derive(Debug)]
+pub struct Piece {
+    /// The batch.
+    pub batch: Batch,
+    /// Ascending.
+    pub present: Vec<Range<Offset>>,
+}
+
+impl Shelf {
+    /// The batches of a read that began at `start`.
+    pub fn new(start: Offset, batches: Vec<Batch>) -> Self {
+        Self { start, batches: batches.into() }
+    }
+
+    /// Whether it can tell what the log has at this offset.
+    pub fn covers(&self, offset: Offset) -> bool {
+        self.start <= offset && self.batches.back().is_some_and(|last| offset < last.header().end_offset())
+    }
+
+    /// The first batch from an offset on that it [covers](Self::covers), cut to about the wanted size. The batches
+    /// before that one are dropped.
+    ///
+    /// # Errors
+    /// When a record is malformed although the checksums match.
+    pub fn piece(&mut self, offset: Offset, want: Want) -> Result<Option<Piece>, BatchError> {
+        while let Some(batch) = self.batches.pop_front() {
+            let (start, end) = (batch.header().base_offset, batch.header().end_offset());
+            let count = u64::from(batch.header().record_count);
+            if end <= offset {
+                self.start = end;
+                continue;
+            }
+            let has_too_many = !want.takes_whole_batches && count > SMALL_RECORDS_MAX.max(want.count.saturating_mul(2));
+            if count > 1 && (has_too_many || batch.unpacked_bytes().max(batch.bytes().len()) / 2 > want.bytes) {
+                let middle = start.plus(end.since(start) / 2);
+                let halves = [batch.part(&(middle..end))?, batch.part(&(start..middle))?];
+                halves.into_iter().flatten().for_each(|half| self.batches.push_front(half));
+                continue;
+            }
+            self.batches.push_front(batch.clone());
+            return Ok(Some(Piece { present: present_in(&batch)?, batch }));
+        }
+        Ok(None)
+    }
+
+    /// The record at an offset that it [covers](Self::covers). `None` if the log has no message there.
+    ///
+    /// # Errors
+    /// See [`Self::piece`].
+    pub fn record(&mut self, offset: Offset) -> Result<Option<Record>, BatchError> {
+        let piece = self.piece(offset, Want { count: 1, bytes: usize::MAX, takes_whole_batches: false })?;
+        let Some(Piece { batch, .. }) = piece.filter(|piece| !piece.present.is_empty()) else { return Ok(None) };
+        batch.records().find(|record| !record.as_ref().is_ok_and(|record| record.offset != offset)).transpose()
+    }
+}
+
+fn present_in(batch: &Batch) -> Result<Vec<Range<Offset>>, BatchError> {
+    let (span, mut present) = (batch.header().base_offset..batch.header().end_offset(), Vec::new());
+    match u64::from(batch.header().record_count) {
+        _ if batch.role().is_marker() => {}
+        0 => {}
+        count if count == span.end.since(span.start) => present.push(span),
+        _ => batch.visit_keys(|offset, _| push_offset(&mut present, offset))?,
+    }
+    Ok(present)
+}

@@ -1,0 +1,305 @@
+//! What a queue has done in one partition: how far it has given messages, and which of those are open. All others
+//! before that offset are done.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use liftbridge_keeper::Millis;
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
+
+/// A page has the open messages among this many offsets. Persisted, never change it.
+pub const PAGE_OFFSETS: u64 = 1024;
+
+/// A partition of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Place {
+    /// The stream.
+    pub stream: StreamId,
+    /// The partition.
+    pub partition: PartitionId,
+}
+
+/// Names a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StateId {
+    /// The id of the queue.
+    pub queue: u64,
+    /// The index at which the stream was added to the queue, or [`Self::REPLAYS`].
+    pub generation: u64,
+    /// The partition.
+    pub place: Place,
+}
+
+impl StateId {
+    /// The generation of a state in a dead letter stream. A letter is done there once it is replayed.
+    pub const REPLAYS: u64 = 0;
+}
+
+/// A state without its open messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// Which state it is.
+    pub id: StateId,
+    /// The newest leadership of the partition that has loaded it.
+    pub leader_epoch: LeaderEpoch,
+    /// Counts the loads. Only the last one may write.
+    pub term: u64,
+    /// Counts the writes of this term, so that a late one is refused.
+    pub write: u64,
+    /// The newest write that the leader knows to be committed. A store that has lost it refuses the later ones,
+    /// because they lack its pages.
+    pub confirmed: u64,
+    /// The first offset that was never given.
+    pub reach: Offset,
+    /// The leadership whose log had all offsets before `reach`. 0 = not known.
+    pub reach_epoch: LeaderEpoch,
+    /// What has become of its messages.
+    pub totals: Totals,
+}
+
+impl Head {
+    /// A state that has done nothing, and begins at `start`.
+    pub fn new(id: StateId, leader_epoch: LeaderEpoch, start: Offset) -> Self {
+        let (reach_epoch, totals) = Default::default();
+        Self { id, leader_epoch, term: 0, write: 0, confirmed: 0, reach: start, reach_epoch, totals }
+    }
+}
+
+/// Counts of messages since the queue got the stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Given to members, with each try.
+    pub given: u64,
+    /// Acknowledged.
+    pub acked: u64,
+    /// Failed, with another try to come.
+    pub retried: u64,
+    /// Copied to the dead letter stream, in the order of [`Reason::ALL`].
+    pub dead: [u64; 3],
+    /// Failed for good in a queue without a dead letter stream.
+    pub dropped: u64,
+    /// Removed from the stream before they were done.
+    pub missed: u64,
+}
+
+impl Totals {
+    /// The counts in their stored order.
+    pub fn to_numbers(self) -> [u64; 8] {
+        let Self { given, acked, retried, dead: [tries, rejected, report], dropped, missed } = self;
+        [given, acked, retried, tries, rejected, report, dropped, missed]
+    }
+
+    /// The reverse of [`Self::to_numbers`].
+    pub fn from_numbers([given, acked, retried, tries, rejected, report, dropped, missed]: [u64; 8]) -> Self {
+        Self { given, acked, retried, dead: [tries, rejected, report], dropped, missed }
+    }
+
+    /// The sum of both.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        let (own, other) = (self.to_numbers(), other.to_numbers());
+        Self::from_numbers(std::array::from_fn(|index| own[index].saturating_add(other[index])))
+    }
+}
+
+/// Why a message has become a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// Its last try has failed.
+    Tries,
+    /// A member has said that no try can succeed.
+    Rejected,
+    /// It is a report that names no message of the queue.
+    Report,
+}
+
+impl Reason {
+    /// All of them. The position is persisted, never reuse one.
+    pub const ALL: [Self; 3] = [Self::Tries, Self::Rejected, Self::Report];
+
+    /// Its name in headers and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tries => "tries",
+            Self::Rejected => "rejected",
+            Self::Report => "report",
+        }
+    }
+
+    /// The reason with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|reason| reason.name() == name)
+    }
+}
+
+/// How a message has failed for good.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Death {
+    /// Why.
+    pub reason: Reason,
+    /// The last error.
+    pub error: String,
+    /// When. It tells a second death, after a replay, from a repetition of the first.
+    pub at: Millis,
+}
+
+/// Neighbouring open messages that have the same history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Open {
+    pub(crate) offsets: Range<Offset>,
+    /// How often they were given.
+    pub(crate) tries: u16,
+    /// How many tries in a row have ended without an answer.
+    pub(crate) silences: u8,
+    /// When they were given first.
+    pub(crate) opened_at: Millis,
+    /// The number in the ticket that can settle them. 0 = none can. It is not stored.
+    pub(crate) serial: u64,
+    pub(crate) phase: Phase,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Free,
+    /// It is stored as `Free`, without its try: a change of leader is not the fault of the message.
+    Given {
+        member: u64,
+        until: Millis,
+    },
+    /// The delay bounds the wait at a leader whose clock is behind.
+    Waiting {
+        due: Millis,
+        delay: Millis,
+    },
+    /// Its copy is made once the write with this number is committed. The number is not stored.
+    Leaving {
+        death: Arc<Death>,
+        write: u64,
+    },
+}
+
+impl Open {
+    /// After so many silent tries, a message may be the one that kills its readers.
+    pub(crate) const SUSPECT_SILENCES: u8 = 2;
+
+    pub(crate) fn free(offsets: Range<Offset>, now: Millis) -> Self {
+        Self { offsets, tries: 0, silences: 0, opened_at: now, serial: 0, phase: Phase::Free }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.offsets.end.since(self.offsets.start)
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.silences >= Self::SUSPECT_SILENCES
+    }
+
+    /// Those of its messages that are among `offsets`.
+    pub(crate) fn within(&self, offsets: &Range<Offset>) -> Option<Self> {
+        let offsets = self.offsets.start.max(offsets.start)..self.offsets.end.min(offsets.end);
+        (!offsets.is_empty()).then(|| Self { offsets, ..self.clone() })
+    }
+}
+
+/// The open messages among [`PAGE_OFFSETS`] offsets. A write has only the pages that have changed. No message moves to
+/// another page, so each page can be stored alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// Its first offset, divided by [`PAGE_OFFSETS`].
+    pub number: u64,
+    /// Ascending. Without any, the page is deleted.
+    pub(crate) open: Vec<Open>,
+}
+
+impl Page {
+    /// A page in which these ascending offsets are open, without tries.
+    pub fn with_open(number: u64, offsets: impl IntoIterator<Item = Offset>) -> Self {
+        let mut ranges = Vec::new();
+        offsets.into_iter().for_each(|offset| push_offset(&mut ranges, offset));
+        Self { number, open: ranges.into_iter().map(|offsets| Open::free(offsets, 0)).collect() }
+    }
+
+    /// The number of the page that has this offset.
+    pub fn number_of(offset: Offset) -> u64 {
+        offset.get() / PAGE_OFFSETS
+    }
+
+    /// The offsets that the page with this number covers.
+    pub fn span(number: u64) -> Range<Offset> {
+        let start = Offset::new(number.saturating_mul(PAGE_OFFSETS));
+        start..start.plus(PAGE_OFFSETS)
+    }
+
+    /// The open offsets, ascending.
+    pub fn offsets(&self) -> impl Iterator<Item = Offset> {
+        self.open.iter().flat_map(|open| open.offsets.start.get()..open.offsets.end.get()).map(Offset::new)
+    }
+}
+
+/// Adds an offset behind ascending ranges.
+pub(crate) fn push_offset(ranges: &mut Vec<Range<Offset>>, offset: Offset) {
+    match ranges.last_mut() {
+        Some(last) if last.end == offset => last.end = offset.next(),
+        _ => ranges.push(offset..offset.next()),
+    }
+}
+
+/// A state, or the part of it that has changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct State {
+    /// Its head.
+    pub head: Head,
+    /// Its pages, ascending.
+    pub pages: Vec<Page>,
+}
+
+impl State {
+    /// Forgets the offsets from `end` on, because the log no longer has those messages.
+    pub fn cut_at(&mut self, end: Offset) {
+        self.head.reach = self.head.reach.min(end);
+        for page in &mut self.pages {
+            page.open = page.open.iter().filter_map(|open| open.within(&(Offset::ZERO..self.head.reach))).collect();
+        }
+    }
+}
+
+/// A state as operators see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Its head.
+    pub head: Head,
+    /// The first offset that is not done.
+    pub oldest: Offset,
+    /// The messages that members hold.
+    pub given: u64,
+    /// The messages that wait for their delay, or for a member.
+    pub waiting: u64,
+    /// The messages that wait for their copy.
+    pub leaving: u64,
+    /// Since when a message is open: the earliest such time.
+    pub open_since: Option<Millis>,
+    /// Why messages are not given or not copied.
+    pub trouble: Option<String>,
+}
+
+impl Progress {
+    /// That of a state without open messages.
+    pub fn of(head: Head) -> Self {
+        Self { head, oldest: head.reach, given: 0, waiting: 0, leaving: 0, open_since: None, trouble: None }
+    }
+
+    /// The messages that were given and are not done.
+    pub fn open_count(&self) -> u64 {
+        self.given + self.waiting + self.leaving
+    }
+
+    pub(crate) fn add(&mut self, open: &Open) {
+        *match open.phase {
+            Phase::Given { .. } => &mut self.given,
+            Phase::Free | Phase::Waiting { .. } => &mut self.waiting,
+            Phase::Leaving { .. } => &mut self.leaving,
+        } += open.count();
+        self.oldest = self.oldest.min(open.offsets.start);
+        self.open_since = Some(self.open_since.map_or(open.opened_at, |since| since.min(open.opened_at)));
+    }
+}

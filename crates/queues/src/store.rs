@@ -1,0 +1,271 @@
+//! The states in one partition of `__queues`. The leaders of the queues' partitions load and write them.
+//!
+//! The keeper stores no record without those before it, and a head follows its pages. So `reach` never passes an open
+//! message that no page lists, wherever a write ends.
+
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::Record;
+use liftbridge_keeper::{Effects, Holdings, Machine, Millis, SharedTable, TableUse};
+use liftbridge_types::internal_streams::QUEUES;
+use liftbridge_types::{Offset, PartitionId, StreamId};
+
+use crate::state::{Head, Page, Phase, Place, Progress, State, StateId};
+use record::{Entry, Slot, StoredHead};
+
+/// All states of a server: those that it keeps in `__queues`, and those of the partitions that it leads.
+pub const MEMORY: SharedTable = SharedTable {
+    label: "queue_states",
+    name: "the memory for queues",
+    unit: "bytes",
+    remedy: "let members settle their messages, delete queues that are not used, or raise `limits.queues.bytes`",
+};
+
+/// The memory of a state without pages, and that of a page besides its bytes.
+const STATE_BYTES: u64 = 512;
+const PAGE_BYTES: u64 = 96;
+
+/// The partition of `__queues` that has all states of a queue. So its partitions share their writes.
+pub fn home_of(queue: u64) -> PartitionId {
+    PartitionId::new(crc32fast::hash(&queue.to_be_bytes()) % QUEUES.partitions).unwrap_or_default()
+}
+
+/// The machine of one partition of `__queues`.
+#[derive(Debug, Default)]
+pub struct Store {
+    bytes_max: u64,
+    /// The newest entry of each slot with its offset, while the log is read.
+    replayed: BTreeMap<Slot, (Offset, Entry)>,
+    has_damage: bool,
+    states: BTreeMap<StateId, Kept>,
+    slots: Slots,
+    holdings: Holdings,
+    effects: Effects<()>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    slot: Slot,
+    head: Head,
+    owner: Option<Owner>,
+    pages: BTreeMap<u64, KeptPage>,
+    digest: u32,
+}
+
+#[derive(Debug)]
+struct KeptPage {
+    slot: Slot,
+    bytes: Box<[u8]>,
+    has_leaving: bool,
+}
+
+#[derive(Debug, Default)]
+struct Slots {
+    /// All slots from this one on were never used.
+    end: Slot,
+    free: BTreeSet<Slot>,
+}
+
+impl Slots {
+    fn take(&mut self) -> Slot {
+        self.free.pop_first().unwrap_or_else(|| {
+            self.end += 1;
+            self.end - 1
+        })
+    }
+}
+
+impl Machine for Store {
+    type Answer = ();
+    const TABLE: &'static SharedTable = &MEMORY;
+    const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+    const FOLLOWS_LOG: bool = false;
+    const NEEDS_ALL_RECORDS: bool = true;
+    const NEEDS_ORDER: bool = true;
+
+    fn replay(&mut self, Record { offset, key, value, .. }: &Record) -> Result<(), String> {
+        let slot = record::slot(key.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
+        self.replayed.remove(&slot);
+        let entry = record::decode(value).inspect_err(|_| self.has_damage = true).map_err(|error| error.to_string())?;
+        self.slots.end = self.slots.end.max(slot.saturating_add(1));
+        self.slots.free.insert(slot);
+        self.replayed.extend(entry.map(|entry| (slot, (*offset, entry))));
+        Ok(())
+    }
+
+    fn on_damage(&mut self, _end: Offset) {
+        self.has_damage = true;
+    }
+
+    fn begin(&mut self, _now: Millis) {
+        let mut entries = Vec::from_iter(std::mem::take(&mut self.replayed));
+        // Heads first. Of two entries for the same thing, which only damage leaves, the newer one counts.
+        entries.sort_by_key(|(_, (offset, entry))| (matches!(entry, Entry::Page(..)), std::cmp::Reverse(*offset)));
+        let mut stored_heads = Vec::new();
+        for (slot, (_, entry)) in entries {
+            let is_kept = match entry {
+                Entry::Head(stored) if !self.states.contains_key(&stored.head.id) => {
+                    self.add(slot, stored.head, stored.owner.clone());
+                    stored_heads.push(stored);
+                    true
+                }
+                Entry::Page(id, page)
+                    if self.states.get(&id).is_some_and(|it| !it.pages.contains_key(&page.number)) =>
+                {
+                    self.set_page(id, &page, Some(slot));
+                    true
+                }
+                _ => false,
+            };
+            match is_kept {
+                true => drop(self.slots.free.remove(&slot)),
+                false => self.effects.records.push(record::of_free(slot)),
+            }
+        }
+        // A lost page would make its open messages look done. The queue gives messages again instead.
+        for StoredHead { head, floor, digest, .. } in stored_heads {
+            if let Some(kept) = self.states.get_mut(&head.id).filter(|kept| self.has_damage && kept.digest != digest) {
+                kept.head = Head { reach: floor.min(head.reach), term: head.term + 1, ..head };
+                self.write_head(head.id);
+            }
+        }
+    }
+
+    fn effects(&mut self) -> &mut Effects<()> {
+        &mut self.effects
+    }
+
+    fn table_use(&self) -> TableUse {
+        self.holdings.table_use(self.bytes_max)
+    }
+}
+
+impl Store {
+    /// A store without states. Its shell keeps the server within `bytes_max`.
+    pub fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
+    /// See [`StoreAction::Load`](crate::StoreAction::Load).
+    pub fn load(&mut self, claim: Head, owner: Option<&Owner>, has_room: bool) -> Option<State> {
+        if has_room && !self.states.contains_key(&claim.id) {
+            let slot = self.slots.take();
+            self.add(slot, claim, owner.cloned());
+        }
+        let kept = self.states.get_mut(&claim.id).filter(|kept| kept.head.leader_epoch <= claim.leader_epoch)?;
+        let (leader_epoch, term) = (claim.leader_epoch, kept.head.term + 1);
+        kept.head = Head { leader_epoch, term, write: 0, confirmed: 0, ..kept.head };
+        self.write_head(claim.id);
+        self.read(claim.id)
+    }
+
+    /// See [`StoreAction::Save`](crate::StoreAction::Save). Returns whether the change is taken.
+    pub fn save(&mut self, State { head, pages }: &State) -> bool {
+        let follows = |it: &Head| {
+            (it.leader_epoch, it.term) == (head.leader_epoch, head.term)
+                && (head.confirmed..head.write).contains(&it.write)
+        };
+        let Some(kept) = self.states.get_mut(&head.id).filter(|kept| follows(&kept.head)) else { return false };
+        // A seek to an earlier offset deletes pages whose messages are to come again.
+        let goes_back = head.reach < std::mem::replace(&mut kept.head, *head).reach;
+        if goes_back {
+            self.write_head(head.id);
+        }
+        for page in pages {
+            self.set_page(head.id, page, None);
+        }
+        self.write_head(head.id);
+        true
+    }
+
+    /// One state with all its pages.
+    pub fn read(&self, id: StateId) -> Option<State> {
+        self.states.get(&id).map(|kept| State { head: kept.head, pages: kept.pages().collect() })
+    }
+
+    /// The progress of each state of a queue.
+    pub fn progress(&self, queue: u64) -> Vec<Progress> {
+        let place = Place { stream: StreamId::new(0), partition: PartitionId::default() };
+        let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, place }..);
+        let progress = |(_, kept): (_, &Kept)| {
+            let mut progress = Progress::of(kept.head);
+            kept.pages().for_each(|page| page.open.iter().for_each(|open| progress.add(open)));
+            progress
+        };
+        later.take_while(|(id, _)| id.queue == queue).map(progress).collect()
+    }
+
+    /// All states.
+    pub fn ids(&self) -> impl Iterator<Item = StateId> {
+        self.states.keys().copied()
+    }
+
+    /// The states in which a message waits for its copy.
+    pub fn with_leaving(&self) -> impl Iterator<Item = StateId> {
+        self.states.iter().filter(|(_, kept)| kept.pages.values().any(|page| page.has_leaving)).map(|(id, _)| *id)
+    }
+
+    /// Deletes a state whose queue or stream is gone.
+    pub fn remove(&mut self, id: StateId) {
+        for number in Vec::from_iter(self.states.get(&id).iter().flat_map(|kept| kept.pages.keys().copied())) {
+            self.set_page(id, &Page { number, open: Vec::new() }, None);
+        }
+        let Some(Kept { slot, owner, .. }) = self.states.remove(&id) else { return };
+        self.holdings.remove(owner.as_ref(), STATE_BYTES);
+        self.slots.free.insert(slot);
+        self.effects.records.push(record::of_free(slot));
+    }
+
+    /// The memory of its states, by the owners of their queues.
+    pub fn holdings(&self) -> &Holdings {
+        &self.holdings
+    }
+
+    fn add(&mut self, slot: Slot, head: Head, owner: Option<Owner>) {
+        self.holdings.add(owner.as_ref(), STATE_BYTES);
+        self.states.insert(head.id, Kept { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
+    }
+
+    /// Replaces a page, and writes it unless it is `stored_in` a slot already.
+    fn set_page(&mut self, id: StateId, page: &Page, stored_in: Option<Slot>) {
+        let Some(kept) = self.states.get_mut(&id) else { return };
+        let before = kept.pages.remove(&page.number);
+        if let Some(before) = &before {
+            kept.digest = kept.digest.wrapping_sub(crc32fast::hash(&before.bytes));
+            self.holdings.remove(kept.owner.as_ref(), PAGE_BYTES + before.bytes.len() as u64);
+        }
+        if page.open.is_empty() {
+            self.slots.free.extend(before.as_ref().map(|before| before.slot));
+            self.effects.records.extend(before.map(|before| record::of_free(before.slot)));
+            return;
+        }
+        let slot = stored_in.or(before.as_ref().map(|before| before.slot)).unwrap_or_else(|| self.slots.take());
+        let bytes = page.encode().into_boxed_slice();
+        kept.digest = kept.digest.wrapping_add(crc32fast::hash(&bytes));
+        self.holdings.add(kept.owner.as_ref(), PAGE_BYTES + bytes.len() as u64);
+        if stored_in.is_none() && before.is_none_or(|before| before.bytes != bytes) {
+            self.effects.records.push(record::of_page(slot, id, &bytes));
+        }
+        let has_leaving = page.open.iter().any(|open| matches!(open.phase, Phase::Leaving { .. }));
+        kept.pages.insert(page.number, KeptPage { slot, bytes, has_leaving });
+    }
+
+    fn write_head(&mut self, id: StateId) {
+        let Some(Kept { slot, head, owner, pages, digest }) = self.states.get(&id) else { return };
+        let floor = pages.keys().next().map_or(head.reach, |number| Page::span(*number).start);
+        let stored = StoredHead { head: *head, floor, digest: *digest, owner: owner.clone() };
+        self.effects.records.push(record::of_head(*slot, &stored));
+    }
+}
+
+impl Kept {
+    fn pages(&self) -> impl Iterator<Item = Page> {
+        self.pages.values().map(|page| Page::decode(&page.bytes).expect("the store has encoded the page"))
+    }
+}

@@ -1,0 +1,110 @@
+use std::sync::Arc;
+
+use liftbridge_types::{LeaderEpoch, Message, Timestamp};
+use proptest::prelude::*;
+
+use super::*;
+use crate::state::{Death, Open, Reason, Totals};
+
+fn claim(queue: u64, epoch: u64) -> Head {
+    let place = Place { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
+    Head::new(StateId { queue, generation: 2, place }, LeaderEpoch::new(epoch), Offset::ZERO)
+}
+
+/// The next write after `head`, in which these offsets are open.
+fn change(head: Head, reach: u64, open: &[u64]) -> State {
+    let page = |offset: &u64| Page::with_open(offset / 1024, [Offset::new(*offset)]);
+    let head = Head { write: head.write + 1, confirmed: head.write, reach: Offset::new(reach), ..head };
+    State { head, pages: open.iter().map(page).collect() }
+}
+
+fn reloaded(log: &[Message], has_damage: bool) -> Store {
+    let mut store = Store::new(u64::MAX);
+    for (offset, Message { key, value, headers }) in (0..).map(Offset::new).zip(log.iter().cloned()) {
+        store.replay(&Record { offset, time: Timestamp::EPOCH, key, value, headers }).unwrap();
+    }
+    if has_damage {
+        store.on_damage(Offset::ZERO);
+    }
+    store.begin(0);
+    store
+}
+
+#[test]
+fn only_the_last_load_may_write_and_only_in_order() {
+    let mut store = Store::new(u64::MAX);
+    let former = store.load(claim(1, 5), None, true).unwrap().head;
+    let head = store.load(claim(1, 6), None, true).unwrap().head;
+    assert_eq!(store.load(claim(1, 5), None, true), None);
+    assert!(!store.save(&change(former, 10, &[])));
+
+    let (first, second) = (change(head, 10, &[]), change(Head { write: 1, ..head }, 20, &[]));
+    assert!(!store.save(&second), "the store has lost a write that was confirmed");
+    assert!(store.save(&State { head: Head { confirmed: 0, ..second.head }, ..second }));
+    assert!(!store.save(&first), "it has come late");
+}
+
+#[test]
+fn without_room_only_states_that_exist_are_loaded() {
+    let mut store = Store::new(u64::MAX);
+    store.load(claim(1, 5), None, true);
+    assert!(store.load(claim(1, 5), None, false).is_some());
+    assert_eq!(store.load(claim(2, 5), None, false), None);
+}
+
+#[test]
+fn deleted_queues_leave_no_keys_and_no_memory_behind() {
+    let (mut store, owner) = (Store::new(100), Owner::user("ada"));
+    for queue in 1..100 {
+        let head = store.load(claim(queue, 5), Some(&owner), true).unwrap().head;
+        store.save(&change(head, 1 << 40, &[queue << 20, queue << 30]));
+        store.remove(head.id);
+    }
+    assert_eq!(BTreeSet::from_iter(store.effects.records.iter().map(|record| &record.key)).len(), 3);
+    assert_eq!(store.table_use().share.used, 0);
+    assert_eq!(reloaded(&store.effects.records, false).ids().count(), 0);
+}
+
+#[test]
+fn after_the_loss_of_a_page_its_messages_come_again() {
+    let mut store = Store::new(u64::MAX);
+    for queue in [1, 2] {
+        let head = store.load(claim(queue, 5), None, true).unwrap().head;
+        store.save(&change(head, 9000, &[2050, 5000]));
+    }
+    store.effects.records.remove(2);
+    let store = reloaded(&store.effects.records, true);
+    let reaches = [1, 2].map(|queue| store.read(claim(queue, 5).id).unwrap().head.reach.get());
+    assert_eq!(reaches, [2048, 9000]);
+}
+
+/// Never change these bytes: an upgrade must not bring back messages that are done.
+#[test]
+fn the_records_have_the_bytes_of_feature_level_13() {
+    let death = Arc::new(Death { reason: Reason::Rejected, error: "no".to_owned(), at: 300 });
+    let phases = [Phase::Free, Phase::Waiting { due: 200, delay: 100 }, Phase::Leaving { death, write: 0 }];
+    let open = (1030..).step_by(10).map(Offset::new).zip(phases);
+    let open = open.map(|(start, phase)| Open { tries: 3, silences: 1, phase, ..Open::free(start..start.plus(2), 99) });
+    let mut store = Store::new(u64::MAX);
+    let head = store.load(claim(1, 5), Some(&Owner::user("a")), true).unwrap().head;
+    let (reach_epoch, totals) = (LeaderEpoch::new(5), Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]));
+    let head = Head { reach_epoch, totals, ..change(head, 2000, &[]).head };
+    let state = State { head, pages: vec![Page { number: 1, open: open.collect() }] };
+    store.save(&state);
+
+    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+    let log = &store.effects.records[1..];
+    let stored = Vec::from_iter(log.iter().map(|it| format!("{} {}", hex(it.key.as_ref().unwrap()), hex(&it.value))));
+    let page = "00000001 020102030401060203016300100203016301c801641a020301630201ac02026e6f";
+    assert_eq!(stored, [page, "00000000 010102030405010100d00f0501020304050607088008abbcf2e60c06757365723a61"]);
+    assert_eq!(reloaded(log, true).read(head.id), Some(state));
+}
+
+proptest! {
+    #[test]
+    fn no_record_causes_a_panic(kind in 0..3_u8, bytes in prop::collection::vec(prop_oneof![0..4_u8, any::<u8>()], 0..60)) {
+        if let Ok(Some(Entry::Page(_, page))) = record::decode(&[&[kind], &bytes[..]].concat()) {
+            prop_assert_eq!(Page::decode(&page.encode()), Ok(page));
+        }
+    }
+}

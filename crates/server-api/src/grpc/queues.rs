@@ -1,0 +1,156 @@
+//! Service `liftbridge.v1.Queues`.
+
+mod convert;
+mod work;
+
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_broker::{
+    PutQueue, ReadDeadLetters, Replay, SeekQueue, SeekTo, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, Writes,
+};
+use liftbridge_gate::{QueueRefusal, Taken};
+use liftbridge_proto::v1::queues_server::Queues;
+use liftbridge_proto::v1::{self, seek_queue_request::To};
+use liftbridge_queues::QueueError;
+use liftbridge_types::{Offset, QueueStart};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::admission::Call;
+use super::service::{ApiService, unary};
+use super::status;
+
+pub(super) const WORK_PATH: &str = "/liftbridge.v1.Queues/Work";
+/// The most bytes of a request.
+pub(super) const QUEUES_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The most queues in one answer.
+const LISTED_MAX: usize = 100;
+
+/// Declares the calls that have one request and one answer.
+macro_rules! calls {
+    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl Queues for ApiService {
+            type WorkStream = work::Responses;
+
+            async fn work(&self, request: Request<Streaming<v1::WorkRequest>>) -> Result<Response<work::Responses>, Status> {
+                unary!(self.on_work(request) as "Work")
+            }
+
+            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                unary!(self.$handler(request) as $rpc)
+            })*
+        }
+    };
+}
+
+calls! {
+    "Take" take on_take(TakeRequest) -> TakeResponse;
+    "Settle" settle on_settle(SettleRequest) -> SettleResponse;
+    "PutQueue" put_queue on_put_queue(PutQueueRequest) -> QueueDefinition;
+    "RemoveQueue" remove_queue on_remove_queue(QueueRequest) -> RemoveQueueResponse;
+    "ListQueues" list_queues on_list_queues(ListQueuesRequest) -> ListQueuesResponse;
+    "DescribeQueue" describe_queue on_describe_queue(QueueRequest) -> DescribedQueue;
+    "SeekQueue" seek_queue on_seek_queue(SeekQueueRequest) -> DescribedQueue;
+    "ListDeadLetters" list_dead_letters on_list_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
+    "ReplayDeadLetters" replay_dead_letters on_replay_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
+}
+
+fn refused(refusal: impl Into<QueueRefusal>) -> Status {
+    match refusal.into() {
+        QueueRefusal::Gate(refusal) => status::refused(refusal),
+        // The code for a missing controller is one that only the Go server's clients know.
+        QueueRefusal::Queue(QueueError::Metadata(cause)) => status::of(&QueueError::unavailable(cause)),
+        QueueRefusal::Queue(error) => status::of(&error),
+    }
+}
+
+impl ApiService {
+    async fn on_take(&self, call: Call<v1::TakeRequest>) -> Result<v1::TakeResponse, Status> {
+        let (caller, v1::TakeRequest { queue, limit, wait_ms }) = call.into_parts();
+        let wait = Duration::from_millis(wait_ms.into());
+        if limit > TAKE_MESSAGES_MAX || wait > TAKE_WAIT_MAX {
+            return Err(status::invalid(&format!("`limit` is at most {TAKE_MESSAGES_MAX}, and `wait_ms` a minute")));
+        }
+        let taking = self.lifetime.stopping.run_until_cancelled(caller.take(&self.broker, &queue, limit, wait)).await;
+        let Taken { messages, lock } = taking.ok_or_else(work::stopping)?.map_err(refused)?;
+        Ok(v1::TakeResponse {
+            messages: messages.into_iter().map(convert::taken).collect(),
+            lock_ms: convert::millis(lock),
+        })
+    }
+
+    async fn on_settle(&self, call: Call<v1::SettleRequest>) -> Result<v1::SettleResponse, Status> {
+        let (caller, v1::SettleRequest { queue, outcomes }) = call.into_parts();
+        let used = caller.use_queue(&self.broker, &queue).await.map_err(refused)?;
+        let verdict =
+            |it: &v1::TicketOutcome| Ok((it.ticket.parse()?, convert::verdict(it.outcome(), &it.error, it.delay_ms)?));
+        let verdicts = outcomes.iter().map(verdict).collect::<Result<_, QueueError>>().map_err(refused)?;
+        let results = self.broker.queues().settle(&used, verdicts).await.map_err(refused)?;
+        Ok(v1::SettleResponse { results: results.into_iter().map(convert::settle_result).collect() })
+    }
+
+    async fn on_put_queue(&self, call: Call<v1::PutQueueRequest>) -> Result<v1::QueueDefinition, Status> {
+        let (caller, v1::PutQueueRequest { queue: name, creates, streams, settings }) = call.into_parts();
+        let request = PutQueue {
+            name,
+            writes: if creates { Writes::New } else { Writes::Existing },
+            settings: settings.into_iter().map(|(name, text)| (name, Some(text))).collect(),
+            streams: if streams.is_empty() { StreamsChange::Add(streams) } else { StreamsChange::Replace(streams) },
+        };
+        Ok(convert::definition(&*caller.put_queue(&self.broker, &request, false).await.map_err(refused)?))
+    }
+
+    async fn on_remove_queue(&self, call: Call<v1::QueueRequest>) -> Result<v1::RemoveQueueResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        caller.remove_queue(&self.broker, &wire.queue).await.map(|()| v1::RemoveQueueResponse {}).map_err(refused)
+    }
+
+    async fn on_list_queues(&self, call: Call<v1::ListQueuesRequest>) -> Result<v1::ListQueuesResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let all = caller.list_queues(&self.broker).map_err(refused)?;
+        let mut later = all.iter().skip_while(|queue| queue.name.as_str() <= wire.after.as_str());
+        let queues = later.by_ref().take(LISTED_MAX).map(|queue| convert::definition(queue)).collect();
+        Ok(v1::ListQueuesResponse { queues, has_more: later.next().is_some() })
+    }
+
+    async fn on_describe_queue(&self, call: Call<v1::QueueRequest>) -> Result<v1::DescribedQueue, Status> {
+        let (caller, wire) = call.into_parts();
+        caller.describe_queue(&self.broker, &wire.queue).await.map(convert::described).map_err(refused)
+    }
+
+    async fn on_seek_queue(&self, call: Call<v1::SeekQueueRequest>) -> Result<v1::DescribedQueue, Status> {
+        let (caller, v1::SeekQueueRequest { queue, stream, partition, to }) = call.into_parts();
+        let to = match to {
+            Some(To::Offset(offset)) => Some(SeekTo::Offset(Offset::new(offset))),
+            Some(To::Start(start)) => QueueStart::parse(&start).map(SeekTo::Start),
+            None => None,
+        };
+        let to = to.ok_or_else(|| status::invalid(&"a queue moves to an offset, `earliest`, `new` or a time"))?;
+        let (queue, stream) = (caller.find_queue(&self.broker, &queue).await.map_err(refused)?, Some(stream));
+        let request = SeekQueue { queue: queue.clone(), stream: stream.filter(|it| !it.is_empty()), partition, to };
+        caller.seek_queue(&self.broker, request).await.map_err(refused)?;
+        // A client that may move a queue may see where it is.
+        self.broker.queues().describe(&Authorized::internal(()), queue).await.map(convert::described).map_err(refused)
+    }
+
+    async fn on_list_dead_letters(
+        &self,
+        call: Call<v1::DeadLettersRequest>,
+    ) -> Result<v1::DeadLettersResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let (filter, from) = (convert::filter(&wire)?, convert::letters_place(wire.from)?);
+        caller.dead_letters(&self.broker, &wire.queue, filter, from).await.map(convert::dead_letters).map_err(refused)
+    }
+
+    async fn on_replay_dead_letters(
+        &self,
+        call: Call<v1::DeadLettersRequest>,
+    ) -> Result<v1::DeadLettersResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let (filter, from) = (convert::filter(&wire)?, convert::letters_place(wire.from)?);
+        let queue = caller.find_queue(&self.broker, &wire.queue).await.map_err(refused)?;
+        let request = Replay { letters: ReadDeadLetters { queue, filter, from }, publishes: wire.publishes };
+        caller.replay(&self.broker, request).await.map(convert::dead_letters).map_err(refused)
+    }
+}

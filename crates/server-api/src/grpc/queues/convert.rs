@@ -1,0 +1,145 @@
+//! Converts the messages of the service for queues.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use liftbridge_broker::{
+    DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, PartitionRoute, Queue, QueuePartition,
+    Record, SettleResult, TakenMessage, named_streams,
+};
+use liftbridge_proto::{api, v1};
+use liftbridge_queues::{HandoutOutcome, Place, QueueError, Reason, Settlement, Verdict};
+use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
+use tonic::Status;
+
+use crate::grpc::convert::inclusive;
+use crate::grpc::status;
+
+pub(super) fn millis(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+pub(super) fn verdict(outcome: v1::QueueOutcome, error: &str, delay_ms: Option<u64>) -> Result<Verdict, QueueError> {
+    let name = match outcome {
+        v1::QueueOutcome::Unspecified => "",
+        v1::QueueOutcome::Ack => "ack",
+        v1::QueueOutcome::Retry => "retry",
+        v1::QueueOutcome::Reject => "reject",
+        v1::QueueOutcome::Extend => "extend",
+        v1::QueueOutcome::Release => "release",
+    };
+    Verdict::named(name, error, delay_ms.map(Duration::from_millis))
+}
+
+pub(super) fn settlement(wire: &v1::RangeOutcome) -> Result<Settlement, QueueError> {
+    let partition = PartitionId::new(wire.partition).zip(wire.offsets);
+    let (partition, span) = partition.ok_or_else(|| QueueError::Invalid("an outcome names no message".to_owned()))?;
+    Ok(Settlement {
+        place: Place { stream: StreamId::new(wire.stream_id), partition },
+        offsets: Offset::new(span.start)..Offset::new(span.end),
+        serial: wire.serial,
+        verdict: verdict(wire.outcome(), &wire.error, wire.delay_ms)?,
+    })
+}
+
+pub(super) fn range_result(HandoutOutcome { over, is_in_doubt }: HandoutOutcome) -> v1::RangeResult {
+    let over = over.into_iter().map(|range| v1::OffsetSpan { start: range.start.get(), end: range.end.get() });
+    v1::RangeResult { over: over.collect(), is_in_doubt }
+}
+
+pub(super) fn settle_result(result: SettleResult) -> i32 {
+    i32::from(match result {
+        SettleResult::Ok => v1::SettleResult::Ok,
+        SettleResult::Over => v1::SettleResult::TicketOver,
+        SettleResult::Unavailable => v1::SettleResult::Unavailable,
+    })
+}
+
+/// A message as a subscriber gets it.
+fn message(route: &PartitionRoute, Record { offset, time, key, value, headers }: Record) -> api::Message {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let mut headers = HashMap::from_iter(headers.into_iter().map(|header| (text(&header.name), header.value)));
+    let own_subject = || route.partition_subject.to_string().into();
+    api::Message {
+        offset: inclusive(offset),
+        key: key.unwrap_or_default(),
+        value,
+        timestamp: time.as_nanos(),
+        stream: route.stream.to_string(),
+        partition: route.partition.to_wire(),
+        subject: text(headers.entry(text(SUBJECT_HEADER)).or_insert_with(own_subject)),
+        reply_subject: text(headers.entry(text(REPLY_HEADER)).or_default()),
+        headers,
+        ..api::Message::default()
+    }
+}
+
+pub(super) fn taken(TakenMessage { ticket, tries, route, record }: TakenMessage) -> v1::TakenMessage {
+    v1::TakenMessage { ticket: ticket.to_string(), tries: tries.into(), message: Some(message(&route, record)) }
+}
+
+pub(super) fn definition(queue: &Queue) -> v1::QueueDefinition {
+    v1::QueueDefinition {
+        name: queue.name.to_string(),
+        streams: named_streams(queue).map(str::to_owned).collect(),
+        settings: queue.settings().texts().into_iter().map(|(name, text)| (name.to_owned(), text)).collect(),
+    }
+}
+
+pub(super) fn described(DescribedQueue { queue, members, partitions, troubles }: DescribedQueue) -> v1::DescribedQueue {
+    let partition = |QueuePartition { stream, progress, backlog, open_for }| v1::QueuePartition {
+        stream: stream.to_string(),
+        partition: progress.head.id.place.partition.to_wire(),
+        oldest: progress.oldest.get(),
+        backlog,
+        given: progress.given,
+        waiting: progress.waiting,
+        leaving: progress.leaving,
+        open_for_ms: millis(open_for),
+        acked: progress.head.totals.acked,
+        dead: progress.head.totals.dead.iter().sum(),
+        dropped: progress.head.totals.dropped,
+        missed: progress.head.totals.missed,
+        trouble: progress.trouble.unwrap_or_default(),
+    };
+    let partitions = partitions.into_iter().map(partition).collect();
+    v1::DescribedQueue { definition: Some(definition(&queue)), members, partitions, troubles }
+}
+
+pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, Status> {
+    let unknown = || status::invalid(&"the reason of a dead letter is `tries`, `rejected` or `report`");
+    Ok(DeadLetterFilter {
+        reason: (!wire.reason.is_empty()).then(|| Reason::named(&wire.reason).ok_or_else(unknown)).transpose()?,
+        since: wire.since.map(Timestamp::from_nanos),
+        partition: wire.partition,
+        offset: wire.offset.map(Offset::new),
+        with_replayed: wire.with_replayed,
+    })
+}
+
+pub(super) fn letters_place(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterPlace, Status> {
+    let v1::DeadLettersPlace { partition, offset, end } = wire.unwrap_or_default();
+    let partition = PartitionId::from_wire(partition).ok_or_else(|| status::invalid(&"`from` is no partition"))?;
+    Ok(DeadLetterPlace { partition, offset: Offset::new(offset), end: end.map(Offset::new) })
+}
+
+pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
+    let DeadLetters { letters, replayed_count, published_count, next } = found;
+    let letter = |FoundLetter { route, record, letter, is_replayed }| v1::DescribedDeadLetter {
+        message: Some(message(&route, record)),
+        stream: letter.origin.stream,
+        partition: letter.origin.partition.to_wire(),
+        offset: letter.origin.offset.get(),
+        tries: letter.tries.into(),
+        reason: letter.reason.name().to_owned(),
+        error: letter.error,
+        is_replayed,
+    };
+    let place = |DeadLetterPlace { partition, offset, end }| v1::DeadLettersPlace {
+        partition: partition.to_wire(),
+        offset: offset.get(),
+        end: end.map(Offset::get),
+    };
+    let letters = letters.into_iter().map(letter).collect();
+    v1::DeadLettersResponse { letters, replayed_count, published_count, next: next.map(place) }
+}

@@ -1,0 +1,183 @@
+//! The call `Work`: one member of a queue. Its asks, its outcomes and their answers run side by side, so a member takes
+//! more while its acks are being stored.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use liftbridge_auth::{Authorized, Limit};
+use liftbridge_broker::{QueueMember, SETTLE_TICKETS_MAX, UseQueue};
+use liftbridge_gate::Caller;
+use liftbridge_proto::v1;
+use liftbridge_queues::{Handout, HandoutOutcome, Parting, QueueError, SETTLED_OFFSETS_MAX, Settlement, Want};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::{convert, refused};
+use crate::grpc::admission::Call;
+use crate::grpc::service::ApiService;
+use crate::grpc::status;
+
+/// About the most bytes of one delivery.
+const DELIVERY_BYTES_MAX: usize = 1024 * 1024;
+/// How long an ask waits. The client asks again.
+const WAIT_MAX: Duration = Duration::from_mins(1);
+/// How many requests of one call may wait for their answers. Beyond that, no request is read.
+const UNANSWERED_MAX: usize = 64;
+
+pub(super) type Responses = ReceiverStream<Result<v1::WorkResponse, Status>>;
+
+/// One call.
+struct Work {
+    caller: Caller,
+    member: QueueMember,
+    responses: mpsc::Sender<Result<v1::WorkResponse, Status>>,
+}
+
+type Answer = BoxFuture<'static, Vec<HandoutOutcome>>;
+
+pub(super) fn stopping() -> Status {
+    refused(QueueError::unavailable("the server is stopping"))
+}
+
+impl ApiService {
+    pub(super) async fn on_work(&self, call: Call<Streaming<v1::WorkRequest>>) -> Result<Responses, Status> {
+        let (caller, mut requests) = call.into_parts();
+        let first = requests.message().await?.filter(|first| first.ask.is_none() && first.outcomes.is_empty());
+        let first = first.ok_or_else(|| status::invalid(&"the first request has only `queue` and `member`"))?;
+        let used = caller.use_queue(&self.broker, &first.queue).await.map_err(refused)?;
+        let slot = caller.open_subscription().map_err(refused)?;
+        let member = self.broker.queues().join(&used, &first.member).map_err(refused)?;
+        let (responses, stream) = mpsc::channel(2);
+        let _ = responses.try_send(Ok(v1::WorkResponse::default()));
+        let (work, stop) = (Work { caller: caller.clone(), member, responses }, self.lifetime.stopping.clone());
+        // A task, because a client that does not read must not keep its locks from ending when its right does.
+        self.lifetime.tasks.spawn(caller.in_turns(async move {
+            work.run(requests, used, stop.cancelled_owned()).await;
+            drop(slot);
+        }));
+        Ok(ReceiverStream::new(stream))
+    }
+}
+
+impl Work {
+    async fn run(
+        self,
+        requests: Streaming<v1::WorkRequest>,
+        used: Authorized<UseQueue>,
+        stop: impl Future<Output = ()>,
+    ) {
+        let ((asks, asked), (answers, unanswered)) = (mpsc::channel(1), mpsc::channel(UNANSWERED_MAX));
+        let answering = answer(unanswered, self.responses.clone());
+        let responses = self.responses.clone();
+        let working = async move {
+            let (end, parting) = tokio::select! {
+                biased;
+                read = self.read_requests(requests, asks, answers) => match read {
+                    Ok(parting) => (None, parting),
+                    Err(error) => (Some(error), Parting::Vanishes),
+                },
+                // Neither a stop nor a lost right is the fault of the messages.
+                () = stop => (Some(stopping()), Parting::Closes),
+                Err(error) = self.deliver(asked, used) => (Some(error), Parting::Closes),
+                () = self.responses.closed() => (None, Parting::Vanishes),
+            };
+            self.member.leave(parting);
+            end
+        };
+        if let (Some(end), ()) = tokio::join!(working, answering) {
+            let _ = responses.send(Err(end)).await;
+        }
+    }
+
+    /// Applies each outcome as it arrives. Returns how the member has left.
+    async fn read_requests(
+        &self,
+        mut requests: Streaming<v1::WorkRequest>,
+        asks: mpsc::Sender<v1::WorkAsk>,
+        answers: mpsc::Sender<Answer>,
+    ) -> Result<Parting, Status> {
+        while let Some(v1::WorkRequest { ask, outcomes, closes, .. }) = requests.message().await? {
+            if !outcomes.is_empty() {
+                let _ = answers.send(self.member.settle(&settlements(&outcomes).map_err(refused)?).boxed()).await;
+            }
+            if ask.is_some_and(|ask| ask.limit == 0 || asks.try_send(ask).is_err()) {
+                return Err(status::invalid(&"an ask has a `limit`, and comes after the delivery for the one before"));
+            }
+            if closes {
+                return Ok(Parting::Closes);
+            }
+        }
+        Ok(Parting::Vanishes)
+    }
+
+    async fn deliver(
+        &self,
+        mut asked: mpsc::Receiver<v1::WorkAsk>,
+        mut used: Authorized<UseQueue>,
+    ) -> Result<Infallible, Status> {
+        let (mut meter, mut refusal) = (self.caller.meter(Limit::Fetch), self.caller.until_refused(used.request()));
+        let mut delay = meter.settle();
+        loop {
+            let taking = async {
+                let (ask, place) = (asked.recv().await?, self.responses.reserve().await.ok()?);
+                // The locks begin after the delay.
+                futures_util::future::OptionFuture::from(delay.take()).await;
+                let want = Want { count: ask.limit.into(), bytes: DELIVERY_BYTES_MAX, takes_whole_batches: false };
+                Some((self.member.take(want, if ask.waits { WAIT_MAX } else { Duration::ZERO }).await, place))
+            };
+            let (handouts, place) = tokio::select! {
+                biased;
+                refusal = &mut refusal => return Err(status::refused(refusal)),
+                Some((handouts, place)) = taking => (handouts.map_err(refused)?, place),
+            };
+            delay = meter.spend(handouts.iter().map(|handout| handout.plain_bytes() as u64).sum());
+            let queue = self.member.queue();
+            if queue.version != used.request().0.version {
+                used = self.caller.admit(UseQueue(queue)).map_err(refused)?;
+                refusal = self.caller.until_refused(used.request());
+                self.member.read_all(&used);
+            }
+            let delivery = v1::WorkDelivery {
+                handouts: handouts.into_iter().filter_map(|handout| self.wire_handout(&handout)).collect(),
+                has_more: self.member.has_offer(),
+                lock_ms: convert::millis(used.request().0.settings().lock),
+            };
+            place.send(Ok(v1::WorkResponse { delivery: Some(delivery), answer: None }));
+        }
+    }
+
+    /// `None` if the partition was unloaded meanwhile. Then the message is free again.
+    fn wire_handout(&self, Handout { place, batch, tries, serial, .. }: &Handout) -> Option<v1::WorkHandout> {
+        let route = self.member.route(*place)?;
+        Some(v1::WorkHandout {
+            stream: route.stream.to_string(),
+            stream_id: place.stream.get(),
+            partition: place.partition.get(),
+            subject: route.partition_subject.to_string(),
+            serial: *serial,
+            tries: (*tries).into(),
+            batch: batch.bytes().clone(),
+        })
+    }
+}
+
+fn settlements(outcomes: &[v1::RangeOutcome]) -> Result<Vec<Settlement>, QueueError> {
+    let counts = outcomes.iter().filter_map(|it| it.offsets).map(|span| span.end.saturating_sub(span.start));
+    if outcomes.len() > SETTLE_TICKETS_MAX || counts.fold(0, u64::saturating_add) > SETTLED_OFFSETS_MAX {
+        let text = format!("a request has at most {SETTLE_TICKETS_MAX} outcomes for {SETTLED_OFFSETS_MAX} messages");
+        return Err(QueueError::Invalid(text));
+    }
+    outcomes.iter().map(convert::settlement).collect()
+}
+
+async fn answer(mut unanswered: mpsc::Receiver<Answer>, responses: mpsc::Sender<Result<v1::WorkResponse, Status>>) {
+    while let Some(outcomes) = unanswered.recv().await {
+        let answer = v1::WorkAnswer { results: outcomes.await.into_iter().map(convert::range_result).collect() };
+        if responses.send(Ok(v1::WorkResponse { delivery: None, answer: Some(answer) })).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The settings of a queue. Commands, requests and the metadata all carry them as names with texts.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use thiserror::Error;
+
+use crate::{StreamName, TimeText, Timestamp, duration_text, parse_duration, parse_time};
+
+const LOCKS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(12);
+const DELAYS_MAX: usize = 16;
+/// How much of a refused text an error repeats.
+const SHOWN_BYTES_MAX: usize = 200;
+
+/// How a queue gives its messages, and what becomes of those that fail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueSettings {
+    /// `lock`: how long a member may keep a message without a word.
+    pub lock: Duration,
+    /// `tries`: how often a message is given at most.
+    pub tries: u16,
+    /// `retry`: the delay after each failed try. The last one repeats.
+    pub retry: Vec<Duration>,
+    /// `start`: where the queue begins in a stream that is added to it.
+    pub start: QueueStart,
+    /// `isolation`: whether it leaves out the messages of open and aborted transactions.
+    pub reads_committed: bool,
+    /// `open-max`: the most messages of one partition that were given and are not done.
+    pub open_max: u32,
+    /// `dead-letter`: the stream for messages that have failed for good. `None` = they are dropped and counted.
+    pub dead_letter: Option<StreamName>,
+    /// `dead-letter-body`: whether a dead letter has the key, the value and the headers of its message.
+    pub dead_letter_body: bool,
+    /// `reports`: whether ordinary subscribers report their failures to the queue. Then it has no members.
+    pub reports: bool,
+}
+
+/// Where a queue begins in a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueStart {
+    /// At the oldest message.
+    Earliest,
+    /// After the newest message.
+    New,
+    /// At the first message that was stored at this time or later.
+    Time(Timestamp),
+    /// The same for a time that lies this long before the moment when the stream is added.
+    Ago(Duration),
+}
+
+/// A queue has no such setting, or the setting does not take this value.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum InvalidQueueSetting {
+    /// The name is not known.
+    #[error("a queue has no setting `{}`", .name.escape_debug())]
+    Unknown {
+        /// The name.
+        name: String,
+    },
+    /// The value is wrong.
+    #[error("`{name}` cannot be `{}`: it takes {expected}", .value.escape_debug())]
+    Value {
+        /// The name of the setting.
+        name: String,
+        /// The value.
+        value: String,
+        /// What it takes.
+        expected: &'static str,
+    },
+}
+
+impl Default for QueueSettings {
+    fn default() -> Self {
+        Self {
+            lock: Duration::from_secs(30),
+            tries: 5,
+            retry: [1, 10, 60, 600].map(Duration::from_secs).into(),
+            start: QueueStart::Earliest,
+            reads_committed: true,
+            open_max: Self::OPEN_MAX,
+            dead_letter: None,
+            dead_letter_body: true,
+            reports: false,
+        }
+    }
+}
+
+impl QueueSettings {
+    /// The limit of `open-max`.
+    pub const OPEN_MAX: u32 = 100_000;
+    /// The longest delay before a retry.
+    pub const DELAY_MAX: Duration = Duration::from_hours(7 * 24);
+
+    /// The defaults of a queue that a Kafka client makes. They are those of Kafka's share groups.
+    pub fn of_share_group() -> Self {
+        Self {
+            retry: vec![Duration::ZERO],
+            start: QueueStart::New,
+            reads_committed: false,
+            open_max: 2000,
+            dead_letter_body: false,
+            ..Self::default()
+        }
+    }
+
+    /// Changes one setting. The metadata log has such texts, so a text that was taken once must always be taken.
+    ///
+    /// # Errors
+    /// See [`InvalidQueueSetting`].
+    pub fn set(&mut self, name: &str, text: &str) -> Result<(), InvalidQueueSetting> {
+        let shown = |text: &str| text[..text.floor_char_boundary(SHOWN_BYTES_MAX)].to_owned();
+        let takes = |expected| InvalidQueueSetting::Value { name: name.to_owned(), value: shown(text), expected };
+        let switch = || text.parse().map_err(|_| takes("`true` or `false`"));
+        match name {
+            "lock" => {
+                let lock = parse_duration(text).ok().filter(|lock| LOCKS.contains(lock));
+                self.lock = lock.ok_or_else(|| takes("a duration from 1s to 12h"))?;
+            }
+            "tries" => {
+                let tries = text.parse().ok().filter(|tries| (1..=1000).contains(tries));
+                self.tries = tries.ok_or_else(|| takes("a number from 1 to 1000"))?;
+            }
+            "retry" => {
+                self.retry = delays(text).ok_or_else(|| takes("1 to 16 durations of at most 7d, such as 1s,10s,1m"))?;
+            }
+            "start" => {
+                let expected = "`earliest`, `new`, a time such as 2026-12-24T10:00:00Z, or one such as -1h";
+                self.start = QueueStart::parse(text).ok_or_else(|| takes(expected))?;
+            }
+            "isolation" if text == isolation(true) || text == isolation(false) => {
+                self.reads_committed = text == isolation(true);
+            }
+            "isolation" => return Err(takes("`read_committed` or `read_uncommitted`")),
+            "open-max" => {
+                let count = text.parse().ok().filter(|count| (1..=Self::OPEN_MAX).contains(count));
+                self.open_max = count.ok_or_else(|| takes("a number from 1 to 100000"))?;
+            }
+            "dead-letter" if text == "drop" => self.dead_letter = None,
+            "dead-letter" => {
+                self.dead_letter = Some(StreamName::new(text).map_err(|_| takes("the name of a stream, or `drop`"))?);
+            }
+            "dead-letter-body" => self.dead_letter_body = switch()?,
+            "reports" => self.reports = switch()?,
+            _ => return Err(InvalidQueueSetting::Unknown { name: shown(name) }),
+        }
+        Ok(())
+    }
+
+    /// Each setting with the text that [`Self::set`] takes for it.
+    pub fn texts(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("lock", duration_text(self.lock)),
+            ("tries", self.tries.to_string()),
+            ("retry", Vec::from_iter(self.retry.iter().copied().map(duration_text)).join(",")),
+            ("start", self.start.to_string()),
+            ("isolation", isolation(self.reads_committed).to_owned()),
+            ("open-max", self.open_max.to_string()),
+            ("dead-letter", self.dead_letter.as_ref().map_or("drop", StreamName::as_str).to_owned()),
+            ("dead-letter-body", self.dead_letter_body.to_string()),
+            ("reports", self.reports.to_string()),
+        ]
+    }
+}
+
+fn isolation(reads_committed: bool) -> &'static str {
+    if reads_committed { "read_committed" } else { "read_uncommitted" }
+}
+
+fn delays(text: &str) -> Option<Vec<Duration>> {
+    let delay = |text| parse_duration(text).ok().filter(|delay| *delay <= QueueSettings::DELAY_MAX);
+    let delays: Vec<_> = text.split(',').take(DELAYS_MAX + 1).map(delay).collect::<Option<_>>()?;
+    (delays.len() <= DELAYS_MAX).then_some(delays)
+}
+
+impl QueueStart {
+    /// Reads `earliest`, `new`, a date with its time, or a duration with `-` in front.
+    pub fn parse(text: &str) -> Option<Self> {
+        match (text, text.strip_prefix('-')) {
+            ("earliest", _) => Some(Self::Earliest),
+            ("new", _) => Some(Self::New),
+            (_, Some(ago)) => parse_duration(ago).ok().map(Self::Ago),
+            _ => {
+                // A text whose meaning depends on the present time is none of these.
+                let [one, other] = [Timestamp::EPOCH, Timestamp::MAX].map(|now| parse_time(text, now).ok());
+                one.filter(|_| one == other).map(|written| Self::Time(written.time))
+            }
+        }
+    }
+}
+
+impl fmt::Display for QueueStart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Earliest => f.write_str("earliest"),
+            Self::New => f.write_str("new"),
+            Self::Time(time) => f.write_str(&String::from_utf8_lossy(TimeText::from(time).as_bytes())),
+            Self::Ago(ago) => write!(f, "-{}", duration_text(ago)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_setting_is_read_back_from_its_text() {
+        let mut settings = QueueSettings::of_share_group();
+        for start in ["-90m", "2026-12-24 10:00", "new"] {
+            for (name, text) in [("lock", "1500ms"), ("retry", "0,7d"), ("start", start), ("dead-letter", "a.dead")] {
+                settings.set(name, text).unwrap();
+            }
+            let mut read = QueueSettings::default();
+            settings.texts().iter().for_each(|(name, text)| read.set(name, text).unwrap());
+            assert_eq!(read, settings);
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_the_setting_and_changes_nothing() {
+        let many = ["1s"; 17].join(",");
+        let wrong = [
+            ("lock", "999ms"),
+            ("lock", "30"),
+            ("tries", "0"),
+            ("tries", "1001"),
+            ("retry", ""),
+            ("retry", "8d"),
+            ("retry", &many),
+            ("start", "+1h"),
+            ("isolation", "committed"),
+            ("open-max", "100001"),
+            ("dead-letter", "a b"),
+            ("reports", "yes"),
+            ("locks", "1s"),
+        ];
+        for (name, text) in wrong {
+            let mut settings = QueueSettings::default();
+            assert!(settings.set(name, text).unwrap_err().to_string().contains(&format!("`{name}`")), "{name}");
+            assert_eq!(settings, QueueSettings::default());
+        }
+    }
+}

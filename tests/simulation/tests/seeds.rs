@@ -86,6 +86,11 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
         ("outputs read before a local start", 200),
         ("names that are used once", 500),
         ("partitions given to Kafka's members", 50),
+        ("acks in a queue", 300),
+        ("tickets that were over", 30),
+        ("dead letters", 50),
+        ("retries that were timed", 10),
+        ("queues drained", 5),
         ("settled groups of Kafka's", 4),
     ];
     for (name, least) in reached {

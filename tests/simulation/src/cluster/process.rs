@@ -5,6 +5,7 @@ mod archive;
 mod client;
 mod kafka;
 mod publishing;
+mod queueing;
 mod reading;
 mod replicas;
 mod transacting;

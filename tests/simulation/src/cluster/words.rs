@@ -2,15 +2,20 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::calls::{Answer, Call};
-use liftbridge_broker::{CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishOutcome};
+use liftbridge_broker::{
+    CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishOutcome, QueuePartition, SettleResult,
+};
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat;
 use liftbridge_metadata_raft::{Applied, ProposalOutcome};
+use liftbridge_queues::Verdict;
 use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
+use super::checkers::Given;
 use super::parcel::Receipt;
 use super::transactor::Acted;
 
@@ -42,13 +47,20 @@ pub(super) const TRANSACTIONS: &str = "__transactions";
 pub(super) const OUTPUT: &str = "output";
 pub(super) const COMPACTED_OUTPUT: &str = "compacted-output";
 
+/// The queue on [`OUTPUT`], its dead letters, and the stream with its states.
+pub(super) const QUEUE: &str = "jobs";
+pub(super) const DEAD_LETTERS: &str = "jobs.dead";
+pub(super) const QUEUES: &str = "__queues";
+/// How many messages of a partition may be open in that queue.
+pub(super) const OPEN_MAX: u64 = 12;
+
 pub(super) fn is_output(name: &str) -> bool {
     matches!(name, OUTPUT | COMPACTED_OUTPUT)
 }
 
-/// Whether the stream with this name belongs to the servers, or to the transactional producers.
+/// Whether the stream with this name belongs to the servers, the transactional producers or the queue.
 pub(super) fn is_reserved(name: &str) -> bool {
-    name.starts_with("__") || is_output(name)
+    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS
 }
 
 /// The broker id of a server.
@@ -115,6 +127,14 @@ pub(super) enum Keeper {
 pub(super) enum BookmarkTold {
     Stored,
     Found(Option<u64>),
+}
+
+/// The answer to a request about the queue.
+#[derive(Debug)]
+pub(super) enum QueueTold {
+    Taken { sent_at: Duration, given: Vec<Given> },
+    Settled { sent_at: Duration, given: Given, verdict: Verdict, result: SettleResult },
+    Described(Vec<QueuePartition>),
 }
 
 /// Records that a reader has got, who asked for those from `from` on.
@@ -191,7 +211,6 @@ pub(super) struct Leadership {
 
 /// A message or a report of a server. A server without power sends none.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "most are packets, so a box would save nothing")]
 pub(super) enum Said {
     Packet {
         to: u64,
@@ -213,6 +232,7 @@ pub(super) enum Said {
     },
     Read(Read),
     Archived(Archived),
+    Queue(QueueTold),
     /// To a client of Kafka's: the partition does not have this offset.
     OutOfRange {
         partition: PartitionKey,

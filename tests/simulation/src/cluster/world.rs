@@ -17,6 +17,8 @@ mod members;
 mod operator;
 mod producer_judging;
 mod producers;
+mod queue_judging;
+mod queueing;
 mod readers;
 mod reading;
 mod set_back;
@@ -38,8 +40,8 @@ use super::bucket::Bucket;
 use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
     AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPlace,
-    Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, ReadMessages, Replicas,
-    Transactions, Watermarks,
+    Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages, ReadMessages,
+    Replicas, Transactions, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
@@ -52,6 +54,7 @@ use crate::trace::Trace;
 use clocks::Clocks;
 use members::Members;
 use producers::Producers;
+use queueing::Queueing;
 use reading::Question;
 use transacting::Transacting;
 use upgrade::Upgrade;
@@ -92,6 +95,7 @@ struct Rules {
     own_commits: OwnCommits,
     positions: Positions,
     processed: Processed,
+    queued: QueuedMessages,
     readers: ReadMessages,
     replicas: Replicas,
     sent: SentMessages,
@@ -146,6 +150,7 @@ pub(super) struct World {
     consumers: Vec<Consumer>,
     members: Members,
     producers: Producers,
+    queueing: Queueing,
     transacting: Transacting,
     /// Partitions with records that could not be read when a server first showed them as committed.
     unseen: BTreeSet<PartitionKey>,
@@ -213,6 +218,7 @@ impl World {
             consumers: consumers::all(),
             members: Members::of_seed(seed),
             producers: Producers::default(),
+            queueing: Queueing::of_seed(seed),
             transacting: Transacting::of_seed(seed),
             unseen: BTreeSet::new(),
             trimmed: BTreeMap::new(),
@@ -244,7 +250,7 @@ impl World {
         }
         self.shrink_table_segments()?;
         self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
-        if self.transacting.is_on() {
+        if self.transacting.is_on() || self.queueing.is_on {
             self.begin_transacting()?;
         }
         (0..2).try_for_each(|_| self.create().map(drop))
@@ -298,6 +304,7 @@ impl World {
         self.let_consumers_work()?;
         self.let_members_work()?;
         self.let_transactors_work()?;
+        self.let_queue_work()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
         }

@@ -32,9 +32,9 @@ impl Leaders {
         epochs.map(|(_, epoch)| *epoch).next_back().unwrap_or_default()
     }
 
-    /// The number of partitions that had a leader.
-    pub(in crate::cluster) fn partition_count(&self) -> usize {
-        BTreeSet::from_iter(self.leaders.keys().map(|(partition, _)| partition)).len()
+    /// The partitions that had a leader.
+    pub(in crate::cluster) fn partitions(&self) -> BTreeSet<PartitionKey> {
+        self.leaders.keys().map(|(partition, _)| *partition).collect()
     }
 
     /// The number of leaderships.

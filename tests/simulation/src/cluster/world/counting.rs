@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::World;
 use crate::cluster::excuse::Excuse;
-use crate::cluster::words::{PartitionKey, TRANSACTIONS};
+use crate::cluster::words::{PartitionKey, QUEUES, TRANSACTIONS};
 use crate::summary::{ACKED, IDLE, STEPS, Summary};
 
 impl World {
@@ -30,10 +30,13 @@ impl World {
         self.excuses(Excuse::GivenUp, self.given_up.contains(&partition))
     }
 
-    /// Whether a partition of the servers' own streams was given up, other than a coordinator's.
+    /// Whether a partition of the servers' own streams was given up, other than one for transactions or queues.
     pub(super) fn has_given_up_positions(&self) -> bool {
         let mut streams = self.given_up.iter().map(|key| self.stream_of(*key));
-        self.excuses(Excuse::GivenUp, streams.any(|name| name.starts_with("__") && name != TRANSACTIONS))
+        self.excuses(
+            Excuse::GivenUp,
+            streams.any(|name| name.starts_with("__") && ![TRANSACTIONS, QUEUES].contains(&name)),
+        )
     }
 
     pub(super) fn is_rotten(&self, server: u64) -> bool {
@@ -56,7 +59,7 @@ impl World {
             ("duplicates", self.rules.duplicates.count() as u64),
             ("leaderships", self.rules.leaders.count() as u64),
             ("partitions given up", self.given_up.len() as u64),
-            ("partitions", self.rules.leaders.partition_count() as u64),
+            ("partitions", self.rules.leaders.partitions().len() as u64),
             ("positions of groups", self.rules.own_commits.count() as u64),
             ("starts", self.lives),
             ("virtual seconds", self.now.as_secs()),

@@ -56,6 +56,10 @@ impl World {
             self.end_transacting()?;
             self.become_well()?;
         }
+        if self.queueing.is_on {
+            self.drain_queue()?;
+            self.become_well()?;
+        }
         self.check_upgraded()?;
         self.check_end()
     }

@@ -10,7 +10,9 @@ use crate::cluster::checkers::{Contents, Offsets, check_vouched, members};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
-use crate::cluster::words::{ACTIVITY, CURSORS, Leadership, PartitionKey, Said, TRANSACTIONS, is_output, is_reserved};
+use crate::cluster::words::{
+    ACTIVITY, CURSORS, DEAD_LETTERS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS, is_output, is_reserved,
+};
 use crate::read_back::{ReadBack, read};
 
 impl World {
@@ -23,6 +25,7 @@ impl World {
             Said::Position { least, found } => self.on_position(least, found),
             Said::Read(read) if is_output(self.stream_of(read.partition)) => self.on_output_read(&read),
             Said::Read(read) => self.on_read(&read),
+            Said::Queue(told) => self.on_queue_told(told),
             Said::Archived(block) => self.on_archived(&block),
             Said::Heard { request, response, coordinator } => self.on_heard(request, response, coordinator),
             Said::OutOfRange { partition, offset } => self.on_out_of_range(partition, offset),
@@ -122,6 +125,8 @@ impl World {
                 }
                 Some(CURSORS) => self.on_cursor_stored(&seen)?,
                 Some(TRANSACTIONS) => self.on_name_stored(partition, &seen)?,
+                Some(QUEUES) => self.on_queue_state_stored(&seen)?,
+                Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 _ => {}
             }

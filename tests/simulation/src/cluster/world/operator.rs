@@ -104,7 +104,7 @@ impl World {
     }
 
     pub(super) fn some_stream(&mut self) -> StreamName {
-        if self.transacting.is_on() && self.dice.percent(30) {
+        if (self.transacting.is_on() || self.queueing.is_on) && self.dice.percent(30) {
             return StreamName::new([OUTPUT, COMPACTED_OUTPUT][self.dice.index(2)]).expect("a legal name");
         }
         StreamName::new(&self.some_name()).expect("a legal name")

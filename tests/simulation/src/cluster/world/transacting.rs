@@ -32,7 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(6);
 pub(super) struct Transacting {
     /// One process for each name, and a rival that takes any name now and then.
     pub(super) transactors: Vec<Transactor>,
-    /// Until when they send requests.
+    /// Until when they and the members of the queue send requests.
     pub(super) busy_until: Duration,
     /// The newest record in each slot of the coordinators.
     pub(super) slots: BTreeMap<(PartitionId, Bytes), Option<Name>>,
@@ -218,7 +218,7 @@ impl World {
     }
 
     /// Puts messages of no transaction between the others.
-    fn write_plain(&mut self) -> Result<(), String> {
+    pub(super) fn write_plain(&mut self) -> Result<(), String> {
         let Some(target) = self.some_target(Replica::is_output) else { return Ok(()) };
         let parcel = self.new_output(target.key, None);
         self.serve_anywhere(|client| async move { drop(client.write(Dialect::Native, &target, &parcel).await) })
@@ -258,7 +258,7 @@ impl World {
         DIALECTS[self.dice.index(DIALECTS.len())]
     }
 
-    fn some_time(&mut self, longest: Duration) -> Duration {
+    pub(super) fn some_time(&mut self, longest: Duration) -> Duration {
         longest * u32::try_from(1 + self.dice.below(100)).expect("it is small") / 100
     }
 }

@@ -100,6 +100,9 @@ impl World {
         }
         let number = number_of(&seen.value).unwrap_or_default();
         self.rules.transactions.on_stored(partition, seen.offset, number)?;
+        if self.queueing.is_on && self.stream_of(partition) == OUTPUT {
+            self.queueing.stored.insert((partition, seen.offset), number);
+        }
         let has_unseen = || self.unseen.iter().any(|key| self.stream_of(*key) == TRANSACTIONS);
         if self.rules.transactions.has_joined(number) || self.excuses(Excuse::Unseen, has_unseen()) {
             return Ok(());

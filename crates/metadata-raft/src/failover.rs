@@ -33,6 +33,8 @@ pub(crate) struct ReplicaRoles {
     pub(crate) leaving: Arc<[BrokerId]>,
     /// See [`Partition::majority_of`].
     pub(crate) majority_of: usize,
+    /// Whether a new leader epoch begins, even if the leader stays.
+    pub(crate) begins_epoch: bool,
 }
 
 impl ReplicaRoles {
@@ -40,7 +42,8 @@ impl ReplicaRoles {
     pub(crate) fn of(partition: &Partition) -> Self {
         let Partition { leader, replicas, isr, eligible, leaving, majority_of, .. } = partition;
         let (leader, replicas, leaving) = (leader.clone(), replicas.clone(), leaving.clone());
-        Self { leader, replicas, isr: isr.clone(), eligible: eligible.clone(), leaving, majority_of: *majority_of }
+        let (isr, eligible) = (isr.clone(), eligible.clone());
+        Self { leader, replicas, isr, eligible, leaving, majority_of: *majority_of, begins_epoch: false }
     }
 
     /// Places the replicas on `wanted`. The first of them is the preferred leader. Other replicas that have every

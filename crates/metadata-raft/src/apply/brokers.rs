@@ -6,6 +6,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
+use crate::command::QUEUES_LEVEL;
 use crate::command::{AdvertiseKafka, BrokerLife, RegisterBroker, RemoveBroker};
 use crate::failover::{
     ReplicaRoles, all_but, led_uncleanly, unclean_leader, with_serving_leader, without, without_log_of,
@@ -66,11 +67,14 @@ impl ClusterState {
         self.brokers.insert(id.clone(), broker);
         let mut events: Vec<ClusterEvent> = moved.into_iter().collect();
         events.push(ClusterEvent::BrokerRegistered { id: id.clone(), incarnation });
+        let has_queues = self.feature_level >= QUEUES_LEVEL;
         events.extend(self.seat_all(index, |stream, number, partition, brokers| {
             if !partition.replicas.contains(&id) {
                 ReplicaRoles::of(partition)
             } else if !kept_log || lost.contains(&(stream.id, number)) {
-                without_log_of(partition, &id, brokers)
+                // New messages may get the offsets of lost ones. A queue tells them apart by their leader epoch.
+                let begins_epoch = has_queues && partition.leader.as_ref() == Some(&id);
+                ReplicaRoles { begins_epoch, ..without_log_of(partition, &id, brokers) }
             } else if fenced {
                 without(partition, &id, brokers)
             } else {

@@ -220,14 +220,14 @@ fn seat(index: LogIndex, partition: &mut Partition, roles: ReplicaRoles, brokers
     }
     let life = roles.leader.as_ref().and_then(|leader| brokers.get(leader)).map(|leader| leader.incarnation);
     let is_outlived = roles.replicas.len() > 1 && life.is_some_and(|life| life.get() >= partition.leader_epoch.get());
-    if partition.leader != roles.leader || is_outlived {
+    if partition.leader != roles.leader || is_outlived || roles.begins_epoch {
         partition.leader_epoch = LeaderEpoch::new(index.get());
     }
     partition.epoch = PartitionEpoch::new(index.get());
     if roles.replicas != partition.replicas {
         partition.joined = joined(partition, &roles.replicas);
     }
-    let ReplicaRoles { leader, replicas, isr, eligible, leaving, majority_of } = roles;
+    let ReplicaRoles { leader, replicas, isr, eligible, leaving, majority_of, .. } = roles;
     (partition.leader, partition.replicas, partition.leaving) = (leader, replicas, leaving);
     (partition.isr, partition.eligible, partition.majority_of) = (isr, eligible, majority_of);
     if !partition.paused {

@@ -220,7 +220,8 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
     let leader = isr.iter().min_by_key(|id| brokers.is_spared(id)).filter(|id| brokers.is_serving(id)).cloned();
     let isr = if isr.len() == replicas.len() { replicas.clone() } else { isr.into() };
     let (eligible, majority_of) = (eligible.into(), replicas.len());
-    let roles = ReplicaRoles { leader, isr, eligible, replicas, leaving: Arc::default(), majority_of };
+    let roles =
+        ReplicaRoles { leader, isr, eligible, replicas, leaving: Arc::default(), majority_of, begins_epoch: false };
     let roles = roles.settled(overrides, brokers);
     Partition {
         leader: roles.leader,

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use liftbridge_groups::cursors::{CursorName, stored_cursor};
 use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
 use liftbridge_metadata_raft::CataloguedCursor;
-use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, group_of_cursor};
+use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, Timestamp, group_of_cursor};
 
 use super::plan::{Plan, Planned};
 use crate::broker::Broker;
@@ -48,16 +48,19 @@ struct RestoredPartition {
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
     let [cursors, kafka, queues] = TABLES;
-    let stored = read_table(plan, cursors).await?.into_iter().filter_map(|(key, value)| {
+    let stored = read_table(plan, cursors, None).await?.into_iter().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
     });
     let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
-    let (kafka, queues) = (read_table(plan, kafka).await?, super::queues::states_in(read_table(plan, queues).await?));
+    // Each stream has all that was committed before this time. A later state may count on a copy that is not restored.
+    let until = plan.request.at.map_or(plan.catalogue.time, |at| at.min(plan.catalogue.time));
+    let queues = super::queues::states_in(read_table(plan, queues, Some(until)).await?);
+    let kafka = read_table(plan, kafka, None).await?;
     Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues })
 }
 
-async fn read_table(plan: &Plan, name: &str) -> Result<Table, ArchiveCallError> {
+async fn read_table(plan: &Plan, name: &str, until: Option<Timestamp>) -> Result<Table, ArchiveCallError> {
     let (mut table, stream) =
         (Table::new(), plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == name));
     for pointer in stream.map_or(&[][..], |stream| &stream.pointers) {
@@ -67,7 +70,8 @@ async fn read_table(plan: &Plan, name: &str) -> Result<Table, ArchiveCallError> 
             let block = plan.archives.block(pointer, next, 2).await?;
             let offsets = next..block.offsets.end;
             for record in block.batches.iter().flat_map(|batch| batch.records().flatten()) {
-                if let Some(key) = record.key.filter(|_| offsets.contains(&record.offset)) {
+                let counts = offsets.contains(&record.offset) && until.is_none_or(|until| record.time <= until);
+                if let Some(key) = record.key.filter(|_| counts) {
                     // Copies, because a slice would keep its whole block in memory.
                     table.insert(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&record.value));
                 }

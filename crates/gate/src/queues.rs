@@ -110,12 +110,16 @@ impl Governed for QueuePlan {
         "PutQueue"
     }
 
-    // A share consumer adds its topic, and may lack the right to those of other members. The server must not copy
-    // messages to a stream for a client that could not.
+    // A share consumer adds its topic to a group of Kafka's, and may lack the right to those of other members. The
+    // server must not copy messages to a stream for a client that could not.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        let altered = self.before.iter().filter(|_| self.alters()).flat_map(|before| named_streams(before));
-        let added = named_streams(&self.after).filter(|name| self.added().any(|added| added.as_str() == *name));
-        let reads = altered.chain(added).map(|stream| Need::on(Action::Subscribe, stream));
+        let is_altered =
+            |before: &&Arc<Queue>| self.alters() || !before.has_kafka_defaults() && self.added().next().is_some();
+        let altered = self.before.iter().filter(is_altered).flat_map(|before| named_streams(before));
+        // The stream of reports may have been there before. What is no report goes to the dead letters.
+        let has_reports = self.after.settings().reports && self.copies_more();
+        let copied = self.after.streams.keys().filter(move |name| has_reports || self.added().any(|it| it == *name));
+        let reads = altered.chain(copied.map(|name| name.as_str())).map(|stream| Need::on(Action::Subscribe, stream));
         let writes = self.targets.iter().filter(|_| self.copies_more()).map(|it| Need::on(Action::Publish, it));
         std::iter::once(self.need()).chain(reads).chain(writes)
     }

@@ -73,6 +73,11 @@ impl Led {
             return self.postpone(&offer, Unreadable::FOR_A_MOMENT);
         };
         let (start, is_new) = (offer.offsets.start, offer.is_new);
+        // A shelf may still have what an operator has just removed.
+        if source.log_start() > start {
+            self.dispatcher.miss(&offer, source.log_start());
+            return Step::Again;
+        }
         let answers = |it: &Shelved| match &it.content {
             Some(Content { shelf: Ok(shelf), .. }) => shelf.covers(start),
             Some(Content { shelf: Err(_), .. }) => it.start == start,
@@ -80,10 +85,6 @@ impl Led {
         };
         if let Some(position) = self.shelves.iter().position(|it| it.place == offer.place && answers(it)) {
             return self.take_from(position, member, &offer, want).unwrap_or_else(|error| self.postpone(&offer, error));
-        }
-        if source.log_start() > start {
-            self.dispatcher.miss(&offer, source.log_start());
-            return Step::Again;
         }
         self.shelves.retain(|it| it.content.is_none() || (it.place, it.is_new) != (offer.place, is_new));
         if self.shelves.len() >= SHELVES_MAX {

@@ -10,7 +10,7 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_keeper::SharedTable;
 use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaCount};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
-use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, TopicConfigs};
+use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs};
 
 use crate::broker::QueueCalls;
 use crate::errors::{CreateStreamError, NotAgreed};
@@ -232,6 +232,8 @@ impl QueueCalls<'_> {
             let mut overrides = SettingOverrides {
                 retention_max_age: Some(RETENTION),
                 duplicate_window: Some(DUPLICATE_WINDOW),
+                // Otherwise a power cut could keep a message done, and take its copy back.
+                sync: Some(SyncPolicy::Commit),
                 compact_enabled: Some(false),
                 optimistic_concurrency_control: Some(false),
                 encryption: is_encrypted.then_some(true),

@@ -144,8 +144,8 @@ impl QueueMember {
     pub async fn take(&self, want: Want, wait: Duration) -> Result<Vec<Handout>, QueueError> {
         let (began, mut taking) = (Instant::now(), Taking { member: self, handouts: Vec::new(), left: want });
         let is_surveyed = |led: &Led| (led.surveyed == led.queue.version || led.end.is_some()).then_some(());
-        self.led.until(began + LOAD_PATIENCE, is_surveyed).await;
         let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_PATIENCE));
+        self.led.until(began + LOAD_PATIENCE, is_surveyed).await;
         let mut has_looked = false;
         while Instant::now() < end {
             let read_ended = pin!(self.led.read_ended.notified());

@@ -126,7 +126,9 @@ impl Work {
                 // The locks begin after the delay.
                 futures_util::future::OptionFuture::from(delay.take()).await;
                 let want = Want { count: ask.limit.into(), bytes: DELIVERY_BYTES_MAX, takes_whole_batches: false };
-                Some((self.member.take(want, if ask.waits { WAIT_MAX } else { Duration::ZERO }).await, place))
+                // After a change of the queue, the member's rights are checked before it waits for a new stream.
+                let waits = ask.waits && self.member.queue().version == used.request().0.version;
+                Some((self.member.take(want, if waits { WAIT_MAX } else { Duration::ZERO }).await, place))
             };
             let (handouts, place) = tokio::select! {
                 biased;

@@ -14,6 +14,7 @@ HERE = Path(__file__).parent
 
 
 def test_schemathesis_finds_no_failure(server, tmp_path, full):
+    server.admin("queues", "create", "billing", "--streams", "weather")
     before = server.memory()
     command = [sys.executable, "-m", "schemathesis.cli", "--config-file", HERE / "schemathesis.toml"]
     command += ["run", f"{server.url}/openapi.json", "--url", server.url, "--phases", "examples,coverage,fuzzing"]

@@ -89,6 +89,12 @@ class ApacheKafka(Part):
             "transaction.state.log.num.partitions": 1,
             "transaction.state.log.replication.factor": 1,
             "transaction.state.log.min.isr": 1,
+            "share.coordinator.state.topic.num.partitions": 1,
+            "share.coordinator.state.topic.replication.factor": 1,
+            "share.coordinator.state.topic.min.isr": 1,
+            "group.share.assignment.interval.ms": 0,
+            "group.share.min.heartbeat.interval.ms": 100,
+            "group.share.min.record.lock.duration.ms": 1000,
         }
         file = write_properties(directory / "server.properties", own | properties)
         run(*java("kafka.tools.StorageTool", "format", "--cluster-id", "ApacheKafkaForTestsAAA", "--config", file))

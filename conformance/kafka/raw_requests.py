@@ -1,17 +1,32 @@
 """Sends single requests of Kafka's protocol, with none of a client's checks and repetitions."""
 
+import functools
+import os
 import socket
 import struct
+import zipfile
+from pathlib import Path
+from unittest import mock
 
 from kafka.protocol import admin, consumer, metadata, producer, sasl
+from kafka.protocol.api_message import ApiMessage
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from server import DEADLINE
 
 MODULES = [admin, consumer, metadata, producer, sasl]
 
 
+@functools.cache
 def message_class(name):
-    return next(getattr(module, name) for module in MODULES if hasattr(module, name))
+    return next((getattr(module, name) for module in MODULES if hasattr(module, name)), None) or class_from_jar(name)
+
+
+def class_from_jar(name):
+    """kafka-python lacks the messages of the newer groups. It makes a class from the schema in Kafka's library."""
+    [jar] = Path(os.environ["KAFKA_JARS"]).glob("kafka-clients-*.jar")
+    schema = zipfile.Path(jar, f"common/message/{name}.json").read_text()
+    with mock.patch("importlib.resources.read_text", return_value=schema):
+        return type(name, (ApiMessage,), {})
 
 
 def structs(fields, values):

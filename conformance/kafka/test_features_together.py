@@ -52,6 +52,20 @@ def by_http(server, stream):
     return seen_in("\n".join(line for line in lines if "gap" not in json.loads(line)))
 
 
+def by_queue(server, stream):
+    """A new queue must give what a subscription gives."""
+    server.admin("queues", "create", "reader", "--streams", stream.name, "--dead-letter", "drop")
+    taken, deadline = [], time.time() + DEADLINE
+    while True:
+        assert time.time() < deadline, "the queue does not reach the end"
+        part = HTTP.post(f"{server.url}/v1/queues/reader/take?limit=1000").raise_for_status().json()["messages"]
+        taken += part
+        if not part and all(it["backlog"] == 0 for it in server.shown("queues", "describe", "reader")["partitions"]):
+            break
+    server.admin("queues", "delete", "reader", "--yes")
+    return seen_in("\n".join(map(json.dumps, taken)))
+
+
 def by_kafka(server, stream):
     partitions, unfinished = {}, set(range(len(stream.partitions)))
     with closing(consumer(server, enable_partition_eof=True, check_crcs=True, fetch_wait_max_ms=5)) as reader:
@@ -82,7 +96,7 @@ def offsets_by_time(server, stream):
         return [(found[it.partition], reader.get_watermark_offsets(it, DEADLINE)[0]) for it in partitions]
 
 
-DOORS = [by_grpc_batches, by_grpc_backwards, by_http, by_kafka]
+DOORS = [by_grpc_batches, by_grpc_backwards, by_http, by_queue, by_kafka]
 HTTP = httpx.Client(timeout=DEADLINE, limits=httpx.Limits(max_keepalive_connections=0))
 
 
@@ -99,7 +113,7 @@ def check(server, stream):
             faults = list(stream.faults(number, seen, began, ended, start))
             assert not faults, f"{where}: {faults[:5]}"
             # Each fetch stands alone. Compaction can remove a value and end its expired tombstone between two of them.
-            if door is by_kafka and stream.returned_keys(number, seen):
+            if door in (by_kafka, by_queue) and stream.returned_keys(number, seen):
                 seen = door(server, stream).get(number, [])
             assert not stream.returned_keys(number, seen), f"{where}: a deleted key is back"
     for number, start in enumerate(starts):

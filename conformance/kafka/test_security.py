@@ -5,7 +5,7 @@ from contextlib import closing
 
 import kafka
 import pytest
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AclBinding, AclBindingFilter, ConfigResource
 
 from brokers import tool, write_properties
@@ -89,6 +89,21 @@ def test_rules_decide_about_topics_and_groups(server):
         assert member.poll(DEADLINE).error().name() == "GROUP_AUTHORIZATION_FAILED"
     local(server, "acl", "add", "ada", "--allow", "read", "--group", "billing")
     commit(server, "billing", "orders", 0, **ada)
+
+
+def test_a_share_consumer_adds_no_topic_to_a_queue_that_it_may_not_read(server):
+    local(server, "queues", "create", "readers", "--streams", "secret", "--dead-letter", "drop")
+
+    def refusal(member):
+        try:
+            return next((it.error() for it in member.poll(0.1)), None)
+        except KafkaException as error:
+            return error.args[0]
+
+    with ShareConsumer(config(server, group_id="readers", **login(server))) as member:
+        member.subscribe(["orders"])
+        assert wait_until(lambda: refusal(member), "a refusal").name() == "TOPIC_AUTHORIZATION_FAILED"
+    assert b"orders" not in local(server, "queues", "list")
 
 
 def test_an_acl_is_a_rule(server):

@@ -13,6 +13,7 @@ from confluent_kafka import TopicPartition
 from brokers import ApacheKafka, java, tool_command
 from clients import Admin, consumer, result
 from server import run, wait_until
+from share_requests import EARLIEST, ShareGroup
 
 pytestmark = pytest.mark.speed
 
@@ -58,8 +59,8 @@ def measure(name, broker, *arguments):
     return run(*tool_command(name, broker, *arguments, options=["-XX:+UseParallelGC"])).decode()
 
 
-def write(broker, topic, batch_bytes=BATCH_BYTES_DEFAULT, transaction_ms=None):
-    arguments = ["--topic", topic, "--num-records", RECORDS, "--record-size", 256, "--throughput", -1]
+def write(broker, topic, batch_bytes=BATCH_BYTES_DEFAULT, transaction_ms=None, record_bytes=256):
+    arguments = ["--topic", topic, "--num-records", RECORDS, "--record-size", record_bytes, "--throughput", -1]
     arguments += ["--transaction-duration-ms", transaction_ms] if transaction_ms else []
     arguments += ["--command-property", "acks=all", f"batch.size={batch_bytes}"]
     output = measure("ProducerPerformance", broker, *arguments)
@@ -72,6 +73,18 @@ def consume(broker, topic, records=RECORDS, isolation="read_uncommitted"):
     shown = dict(zip(names.split(", "), figures.split(", ")))
     assert int(shown["data.consumed.in.nMsg"]) == records
     return round(float(shown["fetch.nMsg.sec"]))
+
+
+def share(broker, topic, consumers):
+    """Records a second, of a new share group."""
+    with ExitStack() as stack:
+        group = ShareGroup(stack, broker)
+        group.configure(EARLIEST | {"share.heartbeat.interval.ms": "500"})
+    arguments = ["--topic", topic, "--num-records", RECORDS, "--group", group.name, "--threads", consumers]
+    output = measure("ShareConsumerPerformance", broker, *arguments, "--timeout", 60_000)
+    shown = dict(zip(*(line.split(", ") for line in output.splitlines()[-2:])))
+    assert int(shown["data.consumed.in.nMsg"]) >= RECORDS
+    return round(float(shown["nMsg.sec"]))
 
 
 def transact(broker, topic, count, records, aborted_of_ten=0):
@@ -128,6 +141,26 @@ def test_consumer(server, kafka, in_turns):
         write(kafka, there)
         ours, theirs = in_turns(liftbridge=lambda: consume(server, here), kafka=lambda: consume(kafka, there))
     assert ours >= theirs
+
+
+@pytest.mark.parametrize("consumers", [1, 8])
+def test_share_consumers(server, kafka, in_turns, consumers):
+    def with_state_syncs(interval):
+        change = ["--alter", "--topic", "__share_group_state", "--add-config", f"flush.messages={interval}"]
+        run(*java("kafka.admin.ConfigCommand", "--bootstrap-server", kafka.address, *change))
+        return share(kafka, there, consumers)
+
+    with new_topic(server) as here, new_topic(kafka) as there:
+        write(server, here, record_bytes=100)
+        write(kafka, there, record_bytes=100)
+        # This warms Kafka up, and makes its topic for the states.
+        share(kafka, there, consumers)
+        ours, with_sync, without_sync = in_turns(
+            liftbridge=lambda: share(server, here, consumers),
+            kafka_with_sync=lambda: with_state_syncs(1),
+            kafka=lambda: with_state_syncs(2**63 - 1),
+        )
+    assert ours >= with_sync and ours >= 0.7 * without_sync
 
 
 def test_transactions_of_100_ms(server, kafka, in_turns):

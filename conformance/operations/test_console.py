@@ -91,6 +91,21 @@ def test_an_open_transaction_is_named_and_its_messages_are_shown_only_on_request
     assert CLIENT.get(f"{server.url}/console/api/transactions?stream=other").json() == {"rows": []}
 
 
+def test_a_queue_shows_its_dead_letters_as_text_and_replays_them(page, server):
+    server.admin("queues", "create", "billing", "--streams", "weather", "--tries", "1")
+    publish(server, "rain")
+    server.admin("queues", "work", "billing", "--count", "1", "--exec", f"echo '{PLANTED}' >&2; false")
+    visit(page, server, "groups")
+    page.get_by_role("link", name="billing").click()
+    for text in [PLANTED, "rain", "weather/0/0"]:
+        expect(cell(page, text)).to_be_visible()
+    press(page, "Replay all")
+    press(page, "Replay")
+    expect(page.get_by_text("Messages that the queue has again: 1.")).to_be_visible()
+    expect(page.get_by_text("No dead letter waits.")).to_be_visible()
+    assert server.admin("queues", "work", "billing", "--count", "1", "--exec", "cat") == b"rain"
+
+
 def test_the_daily_work_by_mouse(page, server):
     page.goto(server.url)
     expect(page.get_by_text("healthy")).to_be_visible()

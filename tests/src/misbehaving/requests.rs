@@ -6,12 +6,13 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use liftbridge_kafka_codec::Call;
+use liftbridge_proto::v1;
 use prost::Message;
 
 use super::doors::{Door, HOST, Login};
 use super::kafka;
 use super::script::{Request, Scale};
-use super::site::{NOISE, WIDE};
+use super::site::{NOISE, QUEUE, WIDE};
 use crate::api::wire;
 
 /// A misbehaving client at one door.
@@ -79,6 +80,16 @@ impl Sender {
     /// A read by HTTP.
     pub(super) fn read(&self, query: &str, accept: &str) -> Request {
         self.get(&format!("/v1/streams/{WIDE}/messages?{query}"), &[("accept", accept)])
+    }
+
+    /// A take from the queue, which waits as long as it may.
+    pub(super) fn take(&self) -> Request {
+        if self.door == Door::Grpc {
+            let request = v1::TakeRequest { queue: QUEUE.to_owned(), limit: 1000, wait_ms: 60_000 };
+            return self.call_at("/liftbridge.v1.Queues/Take", &request.encode_to_vec());
+        }
+        let head = self.head("POST", &format!("/v1/queues/{QUEUE}/take?limit=1000&wait=60"), &[]);
+        Request { head, body: Bytes::new(), ends: true }
     }
 
     pub(super) fn get(&self, path: &str, headers: &[(&str, &str)]) -> Request {

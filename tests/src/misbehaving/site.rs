@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use liftbridge_auth::{AccessMode, Password, Rule, UserWrite, Verifiers};
+use liftbridge_client::QueueChanges;
 
 use super::Failure;
 use super::crowd::Crowd;
@@ -18,6 +19,8 @@ use crate::server::{Options, Server, next_check, within};
 /// The stream of the misbehaving clients. Its many partitions make answers large.
 pub(super) const WIDE: &str = "wide";
 pub(super) const WIDE_PARTITIONS: i32 = 32;
+/// Their queue on it.
+pub(super) const QUEUE: &str = "jobs";
 /// Their subject, which no stream stores.
 pub(super) const NOISE: &str = "noise";
 /// The stream of the well-behaved user.
@@ -38,6 +41,7 @@ const RULES: &[&str] = &[
     "allow ada read,write subject:news",
     "allow ada read subject:_INBOX.>",
     "allow eve read,write stream:wide",
+    "allow eve JoinConsumerGroup group:jobs",
     "allow eve read,write subject:noise",
     "allow eve read subject:noise.>",
 ];
@@ -136,6 +140,11 @@ impl Site {
         for _ in 0..scale.backlog_bytes / BACKLOG_MESSAGE_BYTES {
             within("an ack", client.publish(message.clone())).await?;
         }
+        // Its members use up no message, so each row finds the whole backlog.
+        let changes =
+            QueueChanges::new().streams([WIDE]).tries(1000).retry([Duration::ZERO]).set("dead-letter", "drop");
+        let changes = changes.lock(Duration::from_secs(1));
+        liftbridge_client::Client::local(&server.data).connect().await?.create_queue(QUEUE, changes).await?;
         if mode == Mode::Enforce {
             enforce(server).await?;
         }

@@ -58,6 +58,7 @@ pub const ROWS: &[Row] = &[
     Row::new("unread small answers", Door::ALL, small_answers),
     Row::new("unread messages", Door::ALL, unread_messages).subscribing(),
     Row::new("waiting reads", &[Http1, Http2, Kafka], waiting_reads).subscribing(),
+    Row::new("unread takes from a queue", &[Grpc, Http1, Http2], unread_takes).subscribing(),
     Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats], subscriptions).subscribing(),
 ];
 
@@ -194,6 +195,11 @@ fn waiting_reads(sender: &Sender) -> Script {
         }
         _ => spread(sender, vec![sender.read("partition=0&from=new&wait=60", "application/json")], sender.scale.calls),
     }
+}
+
+/// Some get the backlog, and the others wait for it.
+fn unread_takes(sender: &Sender) -> Script {
+    spread(sender, vec![sender.take()], sender.scale.calls).deaf()
 }
 
 /// A read by HTTP counts once for each partition.

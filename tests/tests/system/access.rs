@@ -5,6 +5,7 @@ mod cluster;
 mod logins;
 mod policy_files;
 mod producers;
+mod queues;
 mod quotas;
 mod rights;
 mod subjects;

@@ -124,6 +124,25 @@ async fn the_open_transaction_of_level_12_ends_with_its_positions_in_either_way(
     }
 }
 
+#[tokio::test]
+async fn the_queues_of_level_13_go_on_where_they_were() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/queues-v13"), directory.path());
+    let server = Server::start(directory.path()).await;
+    let run = async |line: &str| admin(&server, &Vec::from_iter(line.split(' '))).await.succeeded();
+    let work = async |queue, count| {
+        let script = r#"echo "$(cat) $LIFTBRIDGE_TRIES""#;
+        admin(&server, &["queues", "work", queue, "--count", count, "--exec", script]).await.succeeded()
+    };
+    assert_eq!(work("billing", "3").await, "waiting 2\nreplayed 1\nnew 1\n");
+    run("streams set-readonly billing.dead --off").await;
+    assert_eq!(run("subscribe billing.dead --values --follow --limit 3").await, "replayed\ndead\nleaving\n");
+    let letters = run("queues dead billing").await;
+    assert_eq!(["first", "second", "third"].map(|error| letters.contains(error)), [false, true, true]);
+    run("publish orders later").await;
+    assert_eq!(work("mail", "1").await, "later 1\n");
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -157,15 +176,15 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 12", async {
-        while snapshot_levels(&data) != [12].into() {
+    within("only snapshots of level 13", async {
+        while snapshot_levels(&data) != [13].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 12"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 13"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 

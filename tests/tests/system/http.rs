@@ -12,6 +12,7 @@ mod large_bodies;
 mod listener;
 mod pages;
 mod publishing;
+mod queues;
 mod readers;
 mod refusals;
 mod same_rows;

@@ -20,6 +20,7 @@ mod nats;
 mod nats_endpoint;
 mod one_program;
 mod process;
+mod queues;
 mod reading_batches;
 mod release_fixture;
 mod rust_client;

@@ -1,0 +1,133 @@
+"""Queues with clients that know nothing of them, with the archive, after a restore, and in an upgrade."""
+
+import os
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+import stores
+from server import DEADLINE, launch, run, wait_until
+from tiers import SOON_COLD, archive, refusal, value
+
+HERE = Path(__file__).parent
+
+
+def take(server, limit):
+    url = f"{server.url}/v1/queues/billing/take"
+    return httpx.post(url, params={"limit": limit, "wait": 30}, timeout=DEADLINE).raise_for_status().json()["messages"]
+
+
+def settle(server, messages, outcome, **more):
+    body = [{"ticket": it["ticket"], "outcome": outcome, **more} for it in messages]
+    answer = httpx.post(f"{server.url}/v1/queues/billing/settle", json=body, timeout=DEADLINE).raise_for_status()
+    assert answer.json()["results"] == ["ok"] * len(messages)
+
+
+def work(server, count):
+    """Acks so many messages, and returns their offsets."""
+    offsets = []
+    while len(offsets) < count:
+        messages = take(server, count - len(offsets))
+        assert messages
+        assert all(it["value"] == value(it["offset"]) for it in messages)
+        settle(server, messages, "ack")
+        offsets += [it["offset"] for it in messages]
+    return sorted(offsets)
+
+
+@pytest.mark.parametrize("client", ["go", "with_gufo.py", "with_python_liftbridge.py"])
+def test_an_unchanged_client_gets_retries_and_a_dead_letter_by_reports(server, client, tmp_path):
+    command = [sys.executable, HERE / "reporters" / client]
+    if client == "go":
+        command = [tmp_path / "reporter"]
+        run("go", "build", "-o", *command, "./reporter", cwd=HERE.parent / "go")
+    server.create("orders")
+    server.admin("queues", "create", "billing", "--streams", "orders", "--reports", "--tries", "4", "--retry", "50ms")
+    for order in ["third", "never"]:
+        server.admin("publish", "orders", order)
+    # python-liftbridge's generated code is too old for any other implementation.
+    environment = os.environ | {"PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"}
+    with launch([*command, server.grpc], tmp_path / "output", "billed", env=environment) as program:
+        try:
+            [letter] = wait_until(lambda: server.messages("billing.dead"), "a dead letter")
+        finally:
+            program.kill()
+    assert sorted(server.values("billing.retry")) == ["never"] * 3 + ["third"] * 2
+    marks = [letter["headers"][f"Liftbridge-Dead-{name}"] for name in ["Stream", "Offset", "Tries", "Error"]]
+    assert (letter["value"], marks) == ("never", ["orders", "1", "4", "bank is down"])
+
+    server.admin("queues", "replay", "billing", "--yes")
+    assert server.values("billing.retry")[5:] == ["never"]
+
+
+def test_a_queue_reads_from_the_archive_and_goes_on_after_a_restore(folder, tiered, tmp_path_factory):
+    old = tiered(folder, "old")
+    old.admin("streams", "create", "weather", *SOON_COLD)
+    archive(old, range(100))
+    old.admin("queues", "create", "billing", "--streams", "weather")
+    [held], [dying] = take(old, 1), take(old, 1)
+    assert work(old, 38) == list(range(2, 40))
+    settle(old, [held], "release")
+    settle(old, [dying], "reject", error="wrong")
+    wait_until(lambda: old.shown("queues", "describe", "billing")["partitions"][0]["dead"], "a dead letter")
+    old.admin("backup", "create", "monday")
+
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        new = tiered(store, "new")
+        # The restored streams get other ids.
+        new.create("earlier")
+        new.admin("restore", "--from", folder.url, "--backup", "monday", "--yes")
+        assert work(new, 61) == [0, *range(40, 100)]
+        new.admin("queues", "replay", "billing", "--yes")
+        assert work(new, 1) == [1]
+
+
+def test_a_restored_queue_is_never_ahead_of_its_dead_letters(folder, tiered, tmp_path_factory):
+    old = tiered(folder, "old")
+    old.admin("streams", "create", "weather", *SOON_COLD)
+    archive(old, range(30))
+    old.admin("queues", "create", "billing", "--streams", "weather")
+    for count in [1, 2]:
+        settle(old, take(old, 1), "reject")
+        wait_until(lambda count=count: old.shown("queues", "describe", "billing")["partitions"][0]["dead"] == count, "it")
+    old.admin("backup", "create", "monday")
+    # This cuts the dead letters, as if they had been uploaded before the states.
+    first_letter = old.messages("billing.dead")[0]["timestamp"]
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        new = tiered(store, "new")
+        new.admin("restore", "--from", folder.url, "--backup", "monday", "--at", first_letter, "--yes")
+        assert work(new, 29) == list(range(1, 30))
+
+
+def test_a_queue_works_on_a_mount(folder, tiered, new_server):
+    owner, reader = tiered(folder, "owner"), new_server("reader")
+    owner.admin("streams", "create", "weather", *SOON_COLD)
+    archive(owner, range(50))
+    reader.start()
+    reader.admin("streams", "mount", "weather", "--from", folder.url)
+    reader.admin("queues", "create", "billing", "--streams", "weather")
+    assert work(reader, 20) == list(range(20))
+    reader.kill()
+    reader.start()
+    assert work(reader, 30) == list(range(20, 50))
+
+
+def test_queues_wait_for_their_feature_level(new_server):
+    """With `LIFTBRIDGE_OLD_PROGRAMS`, that release founds the cluster."""
+    server = new_server()
+    new = server.programs
+    if "LIFTBRIDGE_OLD_PROGRAMS" in os.environ:
+        server.programs = Path(os.environ["LIFTBRIDGE_OLD_PROGRAMS"])
+        server.start()
+        server.stop()
+    server.programs = new
+    server.configure({"clustering.upgrade.finalize": "manual"})
+    server.start_with()
+    server.create("weather")
+    server.admin("publish", "weather", value(0))
+    assert "upgrade" in refusal(server, "queues", "create", "billing", "--streams", "weather")
+    assert "billing.dead" not in server.admin("streams", "list").decode()
+    server.admin("cluster", "upgrade", "finalize", "--yes")
+    server.admin("queues", "create", "billing", "--streams", "weather")
+    assert work(server, 1) == [0]

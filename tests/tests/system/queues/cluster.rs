@@ -1,0 +1,109 @@
+//! A queue on three servers, while servers and members are killed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use liftbridge_tests::cluster::Cluster;
+use liftbridge_types::PartitionId;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::*;
+
+const MEMBERS: usize = 100;
+const KILL_EVERY: Duration = Duration::from_secs(5);
+/// Each message whose number is a multiple of this is rejected.
+const REJECT_EVERY: usize = 500;
+
+/// What the members have seen of each message.
+struct Tally {
+    is_acked: Vec<AtomicBool>,
+    is_processed: Vec<AtomicBool>,
+    came_after_ack: AtomicU64,
+    job_count: AtomicU64,
+}
+
+async fn work(client: Client, tally: Arc<Tally>) {
+    let mut member = loop {
+        match client.queue("billing").at_once(16).open().await {
+            Ok(member) => break member,
+            Err(_) => next_check().await,
+        }
+    };
+    let mut acks = JoinSet::new();
+    loop {
+        let job = member.next().await.unwrap();
+        let (number, tally): (usize, _) = (text(&job).parse().unwrap(), Arc::clone(&tally));
+        tally.job_count.fetch_add(1, Ordering::SeqCst);
+        tally.came_after_ack.fetch_add(tally.is_acked[number].load(Ordering::SeqCst).into(), Ordering::SeqCst);
+        tally.is_processed[number].store(true, Ordering::SeqCst);
+        let settled = if number.is_multiple_of(REJECT_EVERY) { job.reject("wrong") } else { job.ack() };
+        acks.spawn(async move { tally.is_acked[number].fetch_or(settled.await.is_ok(), Ordering::SeqCst) });
+        while acks.try_join_next().is_some() {}
+    }
+}
+
+async fn publish(client: &Client, numbers: std::ops::Range<usize>) {
+    let (producer, mut acks) = (client.producer(), Vec::new());
+    for number in numbers {
+        let partition = PartitionId::new(u32::try_from(number % 3).unwrap()).unwrap();
+        acks.push(producer.publish("orders", Outgoing::new(number.to_string()).partition(partition)).await.unwrap());
+    }
+    futures_util::future::try_join_all(acks).await.unwrap();
+}
+
+/// `QUEUE_TEST_MESSAGES` sets the number of messages, and `QUEUE_TEST_KILLS` that of the kills.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers_and_members_are_killed() {
+    let setting = |name, usual: usize| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
+    let (count, kills) = (setting("QUEUE_TEST_MESSAGES", 15_000), setting("QUEUE_TEST_KILLS", 3));
+    let mut cluster = Cluster::start(3, &Options::default()).await;
+    run(cluster.members[0].running(), "streams create --name orders --partitions 3 --replication-factor 3").await;
+    run(cluster.members[1].running(), "queues create billing --streams orders --tries 1000 --retry 10ms").await;
+    let addresses = cluster.members.iter().map(|member| member.running().grpc.to_string());
+    let client = Client::builder(Vec::from_iter(addresses)).connect().await.unwrap();
+    let flags = || Vec::from_iter((0..count).map(|_| AtomicBool::new(false)));
+    let (came_after_ack, job_count) = Default::default();
+    let tally = Arc::new(Tally { is_acked: flags(), is_processed: flags(), came_after_ack, job_count });
+    let member = || tokio::spawn(work(client.clone(), Arc::clone(&tally)));
+    let (mut members, mut rounds) = (Vec::from_iter((0..MEMBERS).map(|_| member())), interval(KILL_EVERY));
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    let began = Instant::now();
+    for round in 0..kills {
+        rounds.tick().await;
+        // The members are still busy with these at the kill.
+        publish(&client, count * round / kills..count * (round + 1) / kills).await;
+        for killed in members.iter_mut().skip(round % 10).step_by(10) {
+            std::mem::replace(killed, member()).abort();
+        }
+        cluster.members[round % 3].kill().await;
+        cluster.members[round % 3].restart().await;
+    }
+    let mut rejected = Vec::from_iter(letters(&client).await.iter().map(|it| it.value.clone()));
+    println!("{count} messages, {:?} jobs, {kills} kills, {:?}", tally.job_count, began.elapsed());
+
+    assert!(members.iter().all(|member| !member.is_finished()), "a member has failed");
+    assert_eq!(tally.came_after_ack.load(Ordering::SeqCst), 0);
+    assert!(tally.is_processed.iter().all(|it| it.load(Ordering::SeqCst)));
+    assert_eq!(rejected.len(), count.div_ceil(REJECT_EVERY));
+    rejected.sort();
+    assert!(rejected.windows(2).all(|pair| pair[0] != pair[1]));
+}
+
+#[tokio::test]
+async fn the_commands_work_on_any_server() {
+    let cluster = Cluster::start(3, &Options::default()).await;
+    let [a, b, c] = [0, 1, 2].map(|index| cluster.members[index].running());
+    run(a, "streams create --name orders --partitions 3 --replication-factor 3").await;
+    run(b, "queues create billing --streams orders --lock 30s --tries 2 --retry 1ms").await;
+    let client = client_of(c).await;
+    publish(&client, 0..6).await;
+    let script = r#"v=$(cat); [ "$v" != 4 ] || { echo bank is down >&2; exit 1; }"#;
+    admin(c, &["queues", "work", "billing", "--count", "7", "--exec", script]).await.succeeded();
+    until(&client, "billing", is_done).await;
+    assert!(run(a, "queues dead billing").await.contains("orders/1/1"));
+    assert!(run(b, "queues replay billing --yes").await.contains("again: 1"));
+    assert_eq!(run(a, "queues work billing --count 1 --exec cat").await, "4");
+}

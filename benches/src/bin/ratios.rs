@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
     measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_log, measure_misbehaving, measure_nats,
-    measure_publish, measure_stored_forms, measure_subjects, measure_versus,
+    measure_publish, measure_queues, measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -24,6 +24,8 @@ enum Group {
     Publish,
     /// Publishing with stamps or message ids beside publishing without them.
     Idempotence,
+    /// A member of a queue beside a subscription, and a publisher beside idle queues.
+    Queues,
     /// Messages on subjects beside messages to partitions.
     Subjects,
     /// Cursors beside messages.
@@ -112,6 +114,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Compaction => measure_compaction(&scale)?,
                 Group::Forms => measure_stored_forms(&scale)?,
                 Group::Publish => measure_publish(&scale)?,
+                Group::Queues => measure_queues(&scale)?,
                 Group::Idempotence => measure_idempotence(&scale)?,
                 Group::Subjects => measure_subjects(&scale)?,
                 Group::Cursors => measure_cursors(&scale)?,

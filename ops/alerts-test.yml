@@ -249,3 +249,40 @@ tests:
               summary: A user is at the end of its share of a table, or the table is full.
               description: "`liftbridge_table_full` is 1 for user:ada in cursors on a."
               runbook_url: docs/alerts.md#liftbridgetablefull
+
+  - name: one queue fails and misses messages, and the dead letters of another are stuck
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_queue_dead_total{queue="billing",stream="orders",reason="tries"}', values: 0+2x20}
+      - {series: 'liftbridge_queue_dropped_total{queue="billing",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_missed_total{queue="billing",stream="orders"}', values: 0+1x20}
+      - {series: 'liftbridge_queue_leaving{queue="billing",stream="orders"}', values: 1+0x20}
+      - {series: 'liftbridge_queue_dead_total{queue="mail",stream="orders",reason="tries"}', values: 4+0x20}
+      - {series: 'liftbridge_queue_dropped_total{queue="mail",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_missed_total{queue="mail",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_leaving{queue="mail",stream="orders"}', values: 3+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeDeadLetters
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: billing}
+            exp_annotations:
+              summary: Messages of a queue have failed for good.
+              description: 30 messages have failed in billing within 15 minutes.
+              runbook_url: docs/alerts.md#liftbridgedeadletters
+      - alertname: LiftbridgeQueueMissesMessages
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, queue: billing, stream: orders}
+            exp_annotations:
+              summary: Messages were removed before their queue was done with them.
+              description: billing has missed 15 messages of orders.
+              runbook_url: docs/alerts.md#liftbridgequeuemissesmessages
+      - alertname: LiftbridgeDeadLettersStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mail}
+            exp_annotations:
+              summary: The dead letter stream of a queue takes no messages.
+              description: 3 messages of mail wait for their copy.
+              runbook_url: docs/alerts.md#liftbridgedeadlettersstuck

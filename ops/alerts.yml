@@ -136,3 +136,32 @@ groups:
             `liftbridge_table_full` is {{ $value }} for {{ $labels.owner }} in {{ $labels.table }} on
             {{ $labels.instance }}.
           runbook_url: docs/alerts.md#liftbridgetablefull
+
+      - alert: LiftbridgeDeadLetters
+        expr: >-
+          sum by (job, queue) (increase(liftbridge_queue_dead_total[15m]))
+          + sum by (job, queue) (increase(liftbridge_queue_dropped_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Messages of a queue have failed for good.
+          description: '{{ $value | printf "%.0f" }} messages have failed in {{ $labels.queue }} within 15 minutes.'
+          runbook_url: docs/alerts.md#liftbridgedeadletters
+
+      - alert: LiftbridgeQueueMissesMessages
+        expr: sum by (job, queue, stream) (increase(liftbridge_queue_missed_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Messages were removed before their queue was done with them.
+          description: '{{ $labels.queue }} has missed {{ $value | printf "%.0f" }} messages of {{ $labels.stream }}.'
+          runbook_url: docs/alerts.md#liftbridgequeuemissesmessages
+
+      - alert: LiftbridgeDeadLettersStuck
+        expr: >-
+          sum by (job, queue) (min_over_time(liftbridge_queue_leaving[5m])) > 0
+          and sum by (job, queue) (increase(liftbridge_queue_dead_total[5m])) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The dead letter stream of a queue takes no messages.
+          description: "{{ $value }} messages of {{ $labels.queue }} wait for their copy."
+          runbook_url: docs/alerts.md#liftbridgedeadlettersstuck

@@ -101,10 +101,15 @@ def test_librdkafka_accepts_releases_and_rejects(broker, group):
 
 
 def test_the_java_client_renews_releases_and_rejects(broker, group):
+    def work(*values):
+        produce(broker, group.name, values)
+        worker = java(Path(__file__).parent / "java/ShareWorker.java", broker.address, *[group.name] * 2, len(values))
+        return sorted(run(*worker).decode().splitlines())
+
+    assert work(b"accept", b"release", b"reject") == ["accept 1", "reject 1", "release 1", "release 2"]
+    # While the client renews, it holds back other records that it has fetched, and their locks end.
     group.configure({"share.record.lock.duration.ms": "3000"})
-    produce(broker, group.name, [b"accept", b"release", b"renew", b"reject"])
-    output = run(*java(Path(__file__).parent / "java/ShareWorker.java", broker.address, group.name, group.name, 4))
-    assert sorted(output.decode().splitlines()) == ["accept 1", "reject 1", "release 1", "release 2", "renew 1"]
+    assert work(b"renew") == ["renew 1"]
     wait_until_done(group)
 
 

@@ -36,7 +36,7 @@ public class ShareWorker {
                         open--;
                     }
                 }
-                consumer.commitSync().values().forEach(error -> error.ifPresent(it -> { throw it; }));
+                consumer.commitSync().values().forEach(error -> error.ifPresent(it -> { throw new IllegalStateException(it); }));
             }
         }
     }

@@ -71,6 +71,11 @@ def test_a_queue_reads_from_the_archive_and_goes_on_after_a_restore(folder, tier
     settle(old, [held], "release")
     settle(old, [dying], "reject", error="wrong")
     wait_until(lambda: old.shown("queues", "describe", "billing")["partitions"][0]["dead"], "a dead letter")
+    # Their states are in several partitions of `__queues`.
+    others = {f"other-{count}": count for count in range(1, 10)}
+    for name, count in others.items():
+        old.admin("queues", "create", name, "--streams", "weather", "--dead-letter", "drop")
+        old.admin("queues", "work", name, "--count", str(count), "--exec", "true")
     old.admin("backup", "create", "monday")
 
     with stores.folder(tmp_path_factory.mktemp("other")) as store:
@@ -78,6 +83,7 @@ def test_a_queue_reads_from_the_archive_and_goes_on_after_a_restore(folder, tier
         # The restored streams get other ids.
         new.create("earlier")
         new.admin("restore", "--from", folder.url, "--backup", "monday", "--yes")
+        assert {name: new.shown("queues", "describe", name)["partitions"][0]["oldest"] for name in others} == others
         assert work(new, 61) == [0, *range(40, 100)]
         new.admin("queues", "replay", "billing", "--yes")
         assert work(new, 1) == [1]
@@ -98,6 +104,20 @@ def test_a_restored_queue_is_never_ahead_of_its_dead_letters(folder, tiered, tmp
         new = tiered(store, "new")
         new.admin("restore", "--from", folder.url, "--backup", "monday", "--at", first_letter, "--yes")
         assert work(new, 29) == list(range(1, 30))
+
+
+def test_a_restore_names_dead_letters_that_were_not_archived(folder, tiered, tmp_path_factory):
+    old = tiered(folder, "old")
+    old.admin("streams", "create", "weather", *SOON_COLD)
+    archive(old, range(30))
+    old.admin("streams", "create", "billing.dead", "--tiered", "false")
+    old.admin("queues", "create", "billing", "--streams", "weather")
+    settle(old, take(old, 1), "reject")
+    wait_until(lambda: old.shown("queues", "describe", "billing")["partitions"][0]["dead"], "a dead letter")
+    old.admin("archive", "upload")
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        restored = tiered(store, "new").try_admin("restore", "--from", folder.url, "--yes")
+        assert "billing.dead`" in restored.stdout + restored.stderr and "the queue `billing`" in restored.stdout + restored.stderr
 
 
 def test_a_queue_works_on_a_mount(folder, tiered, new_server):

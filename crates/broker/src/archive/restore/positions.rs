@@ -34,7 +34,8 @@ pub(super) struct Positions {
     /// Each with the id of its stream, if it has one.
     cursors: Vec<(CataloguedCursor, Option<StreamId>)>,
     kafka: Table,
-    queues: liftbridge_queues::Store,
+    /// One for each partition of `__queues`, because each has its own slots.
+    queues: Vec<liftbridge_queues::Store>,
 }
 
 /// A partition that was just restored.
@@ -48,23 +49,24 @@ struct RestoredPartition {
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
     let [cursors, kafka, queues] = TABLES;
-    let stored = read_table(plan, cursors, None).await?.into_iter().filter_map(|(key, value)| {
+    let stored = read_table(plan, cursors, None).await?.into_iter().flatten().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
     });
     let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
     // Each stream has all that was committed before this time. A later state may count on a copy that is not restored.
     let until = plan.request.at.map_or(plan.catalogue.time, |at| at.min(plan.catalogue.time));
-    let queues = super::queues::states_in(read_table(plan, queues, Some(until)).await?);
-    let kafka = read_table(plan, kafka, None).await?;
+    let queues = read_table(plan, queues, Some(until)).await?.into_iter().map(super::queues::states_in).collect();
+    let kafka = read_table(plan, kafka, None).await?.into_iter().flatten().collect();
     Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues })
 }
 
-async fn read_table(plan: &Plan, name: &str, until: Option<Timestamp>) -> Result<Table, ArchiveCallError> {
-    let (mut table, stream) =
-        (Table::new(), plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == name));
+/// The table of each partition.
+async fn read_table(plan: &Plan, name: &str, until: Option<Timestamp>) -> Result<Vec<Table>, ArchiveCallError> {
+    let (mut tables, stream) =
+        (Vec::new(), plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == name));
     for pointer in stream.map_or(&[][..], |stream| &stream.pointers) {
-        let mut next = pointer.start;
+        let (mut table, mut next) = (Table::new(), pointer.start);
         while next < pointer.end {
             // If a block is lost, its groups return to their earlier positions.
             let block = plan.archives.block(pointer, next, 2).await?;
@@ -78,8 +80,9 @@ async fn read_table(plan: &Plan, name: &str, until: Option<Timestamp>) -> Result
             }
             next = offsets.end;
         }
+        tables.push(table);
     }
-    Ok(table)
+    Ok(tables)
 }
 
 impl Positions {

@@ -47,10 +47,12 @@ impl QueueCalls<'_> {
         self,
         plan: &Plan,
         streams: &Restored<'_>,
-        store: &Store,
+        stores: &[Store],
     ) -> Result<Vec<String>, QueueError> {
         let (mut notes, mut states) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        store.ids().for_each(|id| states.entry(id.queue).or_default().push(id));
+        for state in stores.iter().flat_map(|store| store.ids().filter_map(|id| store.read(id))) {
+            states.entry(state.head.id.queue).or_default().push(state);
+        }
         for old in &plan.catalogue.queues {
             let has_stream = old.streams.keys().any(|name| streams.contains_key(name.as_str()));
             if !(has_stream || old.streams.is_empty() && plan.restores_rights()) {
@@ -63,8 +65,9 @@ impl QueueCalls<'_> {
                 }
                 restored => restored?,
             };
-            let own = states.get(&old.id).into_iter().flatten().filter_map(|id| store.read(*id));
+            let own = states.remove(&old.id).into_iter().flatten();
             let own = Vec::from_iter(own.filter_map(|state| moved(state, old, &queue, streams)));
+            notes.extend(missing_letters(old, &own, streams));
             let end = Instant::now() + STORE_PATIENCE;
             while let Err(error) = self.restore_states(queue.id, &own).await {
                 if Instant::now() >= end {
@@ -99,8 +102,10 @@ impl QueueCalls<'_> {
                 continue;
             }
             let restored = restored.filter(|(planned, _)| planned.stream.id == queued.stream_id);
-            let (stream_id, starts) =
-                restored.map_or((StreamId::new(0), Vec::new()), |(_, id)| (*id, queued.starts.clone()));
+            let (stream_id, starts) = restored.map_or((StreamId::new(0), Vec::new()), |(planned, id)| {
+                let ends = planned.stream.pointers.iter().map(|pointer| pointer.end);
+                (*id, queued.starts.iter().zip(ends).map(|(start, end)| end.min(*start)).collect())
+            });
             queue.streams.insert(name, QueuedStream { generation: 0, stream_id, starts });
         }
         if present.is_none() {
@@ -136,6 +141,20 @@ impl QueueCalls<'_> {
         let full = || QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned());
         (saved.states.len() == states.len()).then_some(()).ok_or_else(full)
     }
+}
+
+/// A dead letter stream that is not tiered has its letters only in backups.
+fn missing_letters(old: &Queue, states: &[State], streams: &Restored<'_>) -> Option<String> {
+    let target = old.settings().dead_letter.as_ref()?;
+    let stored: u64 = streams.get(target.as_str())?.0.stream.pointers.iter().map(|pointer| pointer.end.get()).sum();
+    let dead: u64 = states.iter().flat_map(|state| state.head.totals.dead).sum();
+    let name = old.name.as_str().escape_debug();
+    (stored < dead).then(|| {
+        format!(
+            "the queue `{name}` has made {dead} dead letters, and `{target}` is restored with {stored}. `queues seek` \
+             gives their messages again"
+        )
+    })
 }
 
 /// A state under the new ids, cut to the restored end. `None` if its stream is not restored for this queue.

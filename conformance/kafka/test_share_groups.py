@@ -58,6 +58,14 @@ def test_two_members_of_librdkafka_get_each_record_once(broker, group):
     wait_until(lambda: group.described().group_state == "Empty", "an empty group")
 
 
+def test_a_large_batch_does_not_join_a_response_beyond_its_limit(broker, group):
+    for size in [1000, 200_000]:
+        produce(broker, group.name, [{"value": b"x" * size, "partition": 0}])
+    with subscribed(group, fetch_max_bytes=50_000) as member:
+        for size in [1000, 200_000]:
+            assert [len(it.value()) for it in wait_until(lambda: polled(member), "a record")] == [size]
+
+
 def test_members_of_three_doors_share_one_queue(server, cleanup):
     group = ShareGroup(cleanup, server)
     group.configure(QUICK)
@@ -100,6 +108,7 @@ def test_librdkafka_accepts_releases_and_rejects(broker, group):
     wait_until_done(group)
 
 
+@pytest.mark.full
 def test_the_java_client_renews_releases_and_rejects(broker, group):
     def work(*values):
         produce(broker, group.name, values)

@@ -50,6 +50,8 @@ pub(crate) enum Step {
     Read(Read),
     /// The member has to wait until a read has ended.
     Reading,
+    /// The next batch is too large for the rest of the answer.
+    Full,
     Nothing,
 }
 
@@ -64,7 +66,8 @@ pub(crate) struct Read {
 }
 
 impl Led {
-    pub(crate) fn step(&mut self, member: MemberId, want: Want) -> Step {
+    /// Only the first messages of an answer may have more bytes than are wanted.
+    pub(crate) fn step(&mut self, member: MemberId, want: Want, is_first: bool) -> Step {
         self.drop_old_shelves();
         let at_hand = Vec::from_iter(self.shelves.iter().filter(|it| it.is_new).map(|it| it.place));
         let Some(offer) = self.dispatcher.offer(member, &at_hand) else { return Step::Nothing };
@@ -84,7 +87,8 @@ impl Led {
             None => it.is_new == is_new,
         };
         if let Some(position) = self.shelves.iter().position(|it| it.place == offer.place && answers(it)) {
-            return self.take_from(position, member, &offer, want).unwrap_or_else(|error| self.postpone(&offer, error));
+            let taken = self.take_from(position, member, &offer, want, is_first);
+            return taken.unwrap_or_else(|error| self.postpone(&offer, error));
         }
         self.shelves.retain(|it| it.content.is_none() || (it.place, it.is_new) != (offer.place, is_new));
         if self.shelves.len() >= SHELVES_MAX {
@@ -97,7 +101,14 @@ impl Led {
         Step::Read(Read { source, offer, bytes_max, isolation: self.isolation() })
     }
 
-    fn take_from(&mut self, position: usize, member: MemberId, offer: &Offer, want: Want) -> Result<Step, Unreadable> {
+    fn take_from(
+        &mut self,
+        position: usize,
+        member: MemberId,
+        offer: &Offer,
+        want: Want,
+        is_first: bool,
+    ) -> Result<Step, Unreadable> {
         let shelf = match &mut self.shelves[position].content {
             None => return Ok(Step::Reading),
             Some(Content { shelf: Ok(shelf), .. }) => shelf,
@@ -109,7 +120,11 @@ impl Led {
         };
         let takes_whole_batches = want.takes_whole_batches && offer.is_new;
         let want = Want { count: want.count.min(offer.count_max), takes_whole_batches, ..want };
-        let piece = shelf.piece(offer.offsets.start, want)?.ok_or(Unreadable::FOR_A_MOMENT)?;
+        let cut_to = if is_first { want } else { Want { bytes: usize::MAX, ..want } };
+        let piece = shelf.piece(offer.offsets.start, cut_to)?.ok_or(Unreadable::FOR_A_MOMENT)?;
+        if !is_first && piece.batch.unpacked_bytes().max(piece.batch.bytes().len()) > want.bytes {
+            return Ok(Step::Full);
+        }
         let limit = if takes_whole_batches { u64::MAX } else { want.count };
         let given = self.dispatcher.give(member, offer, &piece.present, piece.batch.header().end_offset(), limit);
         if offer.is_new && self.dispatcher.head(offer.place).is_none_or(|head| !shelf.covers(head.reach)) {

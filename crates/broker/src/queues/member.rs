@@ -151,7 +151,7 @@ impl QueueMember {
             let read_ended = pin!(self.led.read_ended.notified());
             let waits = taking.handouts.is_empty() && began.elapsed() < wait;
             match self.led.change(|led| taking.step(led, version, waits))? {
-                None => break,
+                None | Some(Step::Full) => break,
                 Some(Step::Given(handout)) => {
                     end = end.min(Instant::now() + GATHERING_TIME);
                     taking.add(handout);
@@ -255,7 +255,7 @@ impl Taking<'_> {
             _ if led.queue.version != version => return Ok(None),
             true if !self.handouts.is_empty() || led.dispatcher.offer(id, &[]).is_some() => return Ok(None),
             true => Step::Nothing,
-            false => led.step(id, self.left),
+            false => led.step(id, self.left, self.handouts.is_empty()),
         };
         match step {
             Step::Nothing if waits => led.dispatcher.wait(id),

@@ -123,7 +123,10 @@ async fn take(client: &mut Client, visit: &Visit, request: &Request, end: Instan
                 .route(it.place)
                 .is_some_and(|it| client.caller.may(Need::on(Action::Subscribe, it.stream.as_str())))
     };
-    for Handout { place, offsets, serial, .. } in handouts.extract_if(.., |it| !may_have(it)) {
+    // As with Kafka, the first response has one partition. So members that start together each get some records.
+    let only = handouts.first().map(|it| it.place).filter(|_| request.share_session_epoch == OPEN_EPOCH);
+    let goes_back = |it: &mut Handout| !may_have(it) || only.is_some_and(|only| only != it.place);
+    for Handout { place, offsets, serial, .. } in handouts.extract_if(.., goes_back) {
         let release = |offsets| Settlement { place, offsets, serial, verdict: Verdict::Release };
         drop(visit.member.settle(&Vec::from_iter(offsets.into_iter().map(release))));
     }

@@ -138,6 +138,12 @@ impl Queue {
         }
     }
 
+    /// Why it reaches no server now. It goes on trying, so [`Self::next`] just waits.
+    pub fn trouble(&self) -> Option<CallError> {
+        let desk = self.shared.desk.lock();
+        desk.last_trouble.clone().filter(|_| !desk.links.values().any(|link| link.is_connected))
+    }
+
     /// Takes no more messages, and releases those that were not begun, so their tries do not count. The future waits
     /// until all jobs are settled and that is stored, for 30 s at most.
     pub fn close(mut self) -> impl Future<Output = ()> + Send + use<> {

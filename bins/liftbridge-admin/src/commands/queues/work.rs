@@ -81,7 +81,11 @@ pub(super) async fn run(arguments: WorkArguments, client: &Client) -> Result<(),
                 }
                 Err(error) => result = Err(error.into()),
             },
-            () = tokio::time::sleep(arguments.idle.unwrap_or_default()), if arguments.idle.is_some() && running.is_empty() => break,
+            () = tokio::time::sleep(arguments.idle.unwrap_or_default()), if arguments.idle.is_some() && running.is_empty() => {
+                // Without a server, silence does not mean that the queue is empty.
+                result = queue.trouble().map_or(Ok(()), |error| Err(error.into()));
+                break;
+            }
         }
     }
     // The member takes no more messages while its commands end.

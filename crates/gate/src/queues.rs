@@ -116,10 +116,14 @@ impl Governed for QueuePlan {
         let is_altered =
             |before: &&Arc<Queue>| self.alters() || !before.has_kafka_defaults() && self.added().next().is_some();
         let altered = self.before.iter().filter(is_altered).flat_map(|before| named_streams(before));
-        // The stream of reports may have been there before. What is no report goes to the dead letters.
+        // The streams of reports and of retries may have been there before, and a report makes the server copy from them.
         let has_reports = self.after.settings().reports && self.copies_more();
         let copied = self.after.streams.keys().filter(move |name| has_reports || self.added().any(|it| it == *name));
-        let reads = altered.chain(copied.map(|name| name.as_str())).map(|stream| Need::on(Action::Subscribe, stream));
+        let retries = self.targets.last().filter(|_| has_reports).map(String::as_str);
+        let reads = altered
+            .chain(copied.map(|name| name.as_str()))
+            .chain(retries)
+            .map(|stream| Need::on(Action::Subscribe, stream));
         let writes = self.targets.iter().filter(|_| self.copies_more()).map(|it| Need::on(Action::Publish, it));
         std::iter::once(self.need()).chain(reads).chain(writes)
     }

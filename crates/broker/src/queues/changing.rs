@@ -84,7 +84,7 @@ pub struct QueuePlan {
     pub before: Option<Arc<Queue>>,
     /// The queue as it will be. The start in each added stream is still missing.
     pub after: Queue,
-    /// The streams to which it will copy messages.
+    /// The streams to which it will copy messages: that of the dead letters, and then that of the retries.
     pub targets: Vec<String>,
     /// The streams that have to be made first.
     pub missing: Vec<CreateStream>,

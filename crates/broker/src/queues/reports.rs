@@ -90,8 +90,9 @@ impl QueueCalls<'_> {
         let (report, settings) = (Report::parse(&record.value).map_err(Unhandled::Wrong)?, queue.settings());
         let (retries, age) = (retry_stream(queue.name.as_str()), self.node.replicas.clock.now().since(record.time));
         let (reported, message) = self.reported(queue, &report, age).await?;
-        // Two reports about one message give one copy.
-        let id = format!("{}.{}.{}.{}", queue.id, reported.stream_id, reported.partition, reported.offset);
+        // Two reports about one message give one copy. After a loss, another message may have the same offset.
+        let Origin { stream_id, partition, offset, time, .. } = &reported;
+        let id = format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, time.as_nanos());
         let RetryMark { origin, tries } = RetryMark::of(&message)
             .filter(|_| report.stream == retries)
             .unwrap_or(RetryMark { origin: reported, tries: 1 });

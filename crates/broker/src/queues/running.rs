@@ -192,10 +192,12 @@ impl QueueCalls<'_> {
 /// A forced election, or a power cut on a stream that does not sync, takes messages out of a log, and other messages get
 /// their offsets. These were written by a later leader than the one that has reached them.
 async fn agreed_end(source: &Source, head: &Head) -> Result<Offset, QueueError> {
-    if [LeaderEpoch::default(), source.epoch].contains(&head.reach_epoch) {
+    // A new state begins among the messages from before the queue got the stream. Epochs are indexes of the metadata.
+    let epoch = head.reach_epoch.max(LeaderEpoch::new(head.id.generation));
+    if source.epoch <= epoch {
         return Ok(source.replica.status().log_end);
     }
-    match source.replica.end_of_epoch(head.reach_epoch).await {
+    match source.replica.end_of_epoch(epoch).await {
         Ok((_, end)) => Ok(end),
         // Damage stays, and must not stop the queue before its messages reach it.
         Err(liftbridge_partition::ReadFailure::Damaged(_)) => Ok(source.replica.status().log_end),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_keeper::{Holdings, KeeperError, Shard};
 use liftbridge_queues::{
-    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
+    AskProgress, Head, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
 };
 use liftbridge_types::{PartitionId, SyncPolicy};
 use tokio::task::JoinSet;
@@ -89,19 +89,21 @@ impl QueueCalls<'_> {
         (0..QUEUES.partitions).filter_map(PartitionId::new).filter(is_led)
     }
 
-    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait.
+    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait,
+    /// and those that may be ahead of their log.
     async fn sweep(self, partition: PartitionId, has_changed: bool) -> Result<(), QueueError> {
         let store = self.store(partition).await?;
         let look = |store: &mut Store| {
-            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
+            (Vec::from_iter(store.heads().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
         };
-        let ((mut ids, leaving), _) = store.apply(look).await.map_err(unavailable)?;
-        ids.retain(|id| self.is_deleted(*id));
+        let ((heads, mut wanted), _) = store.apply(look).await.map_err(unavailable)?;
+        let ids = Vec::from_iter(heads.iter().map(|head| head.id).filter(|id| self.is_deleted(*id)));
+        wanted.extend(heads.iter().filter(|head| self.may_be_ahead(head)).map(|head| head.id));
         if !ids.is_empty() {
             store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
         }
         let leaders =
-            BTreeSet::from_iter(leaving.iter().filter_map(|id| Some((self.leader_of(id.place).ok()?, id.queue))));
+            BTreeSet::from_iter(wanted.iter().filter_map(|id| Some((self.leader_of(id.place).ok()?, id.queue))));
         join_all(
             leaders
                 .iter()
@@ -109,6 +111,15 @@ impl QueueCalls<'_> {
         )
         .await;
         Ok(())
+    }
+
+    /// A log that does not sync may have lost messages before its new leadership. Only a load finds that out, and a
+    /// backup must not keep the state as it is.
+    fn may_be_ahead(self, Head { id, leader_epoch, .. }: &Head) -> bool {
+        let stream = self.node.replicas.streams.get_by_id(id.place.stream);
+        let stream = stream.filter(|it| id.generation != StateId::REPLAYS && it.settings.sync != SyncPolicy::Commit);
+        let agreed = stream.and_then(|stream| self.broker.agreed(stream.name.as_str()));
+        agreed.is_some_and(|it| it.partition(id.place.partition).is_some_and(|it| it.leader_epoch > *leader_epoch))
     }
 
     /// Each id is an index of the metadata log, so what is merely new here does not count.

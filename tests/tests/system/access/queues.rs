@@ -47,17 +47,24 @@ async fn a_queue_is_made_only_by_a_user_who_may_read_its_streams_and_write_its_d
 }
 
 #[tokio::test]
-async fn a_queue_takes_reports_only_from_a_stream_that_its_maker_may_read() {
+async fn a_queue_takes_reports_only_with_streams_that_its_maker_may_read() {
     let (server, root, _data) = guarded(enforcing()).await;
-    root.api().create_stream(requests::stream("billing.failed")).await.unwrap();
-    let rules = ["allow ada all group:billing", "allow ada all stream:orders", "allow ada all stream:billing.retry"];
+    for stream in ["billing.failed", "billing.retry"] {
+        root.api().create_stream(requests::stream(stream)).await.unwrap();
+    }
+    let rules = ["allow ada all group:billing", "allow ada all stream:orders", "allow ada write stream:billing.*"];
     root.add(&rules).await;
     let settings = [("reports", "true"), ("dead-letter", "drop")].map(|(name, text)| (name.into(), text.into()));
     let (queue, streams) = ("billing".into(), vec!["orders".into()]);
     let request = v1::PutQueueRequest { queue, streams, creates: true, settings: settings.into() };
     let ada = Client::of(&server, "ada").await;
-    assert_eq!(code(ada.queues().put_queue(request.clone()).await), Code::PermissionDenied);
-    root.add(&["allow ada Subscribe stream:billing.failed"]).await;
+    let reads = ["allow ada Subscribe stream:billing.failed", "allow ada Subscribe stream:billing.retry"];
+    for read in reads {
+        root.add(&[read]).await;
+        assert_eq!(code(ada.queues().put_queue(request.clone()).await), Code::PermissionDenied, "only `{read}`");
+        root.revoke(&[read]).await;
+    }
+    root.add(&reads).await;
     assert_eq!(code(ada.queues().put_queue(request).await), Code::Ok);
 }
 

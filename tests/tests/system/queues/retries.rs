@@ -112,13 +112,25 @@ async fn messages_that_get_the_offsets_of_those_lost_in_a_power_cut_are_given() 
     let on_disk = std::fs::read(&log).unwrap();
     shop.publish(["lost", "lost"]).await;
     shop.run("queues work billing --count 3 --exec true").await;
+    shop.run("queues create unused --streams orders --start new").await;
+    shop.run("queues create mail --streams orders --reports --retry 1ms").await;
+    let report = r#"publish mail.failed {"stream":"orders","partition":0,"offset":1}"#;
+    shop.run(report).await;
+    until(&shop.client, "mail", is_done).await;
     shop.server.kill().await;
     damage::replace(&log, &on_disk);
     damage::replace(&data.join("running"), b"another boot, unsynced\n");
 
     let shop = Shop::start_in(shop.directory).await;
     shop.publish(["a", "b", "c"]).await;
-    assert_eq!(shop.run("queues work billing --idle 2s --exec cat").await, "abc");
+    // The state is corrected without a member, so a backup has the right one.
+    until(&shop.client, "billing", |it| it.backlog == Some(3)).await;
+    for queue in ["billing", "unused"] {
+        assert_eq!(shop.run(&format!("queues work {queue} --idle 2s --exec cat")).await, "abc");
+    }
+    shop.run(report).await;
+    until(&shop.client, "mail", is_done).await;
+    assert_eq!(shop.run("subscribe mail.retry --values").await, "lost\na\n");
 }
 
 #[tokio::test]
@@ -136,6 +148,15 @@ async fn a_stream_that_is_added_while_a_member_is_busy_is_read_at_once() {
     // An ask waits for a minute.
     let job = tokio::time::timeout(Duration::from_secs(50), member.next()).await.unwrap().unwrap();
     assert_eq!(text(&job), "second");
+}
+
+#[tokio::test]
+async fn a_worker_without_a_server_does_not_take_the_queue_for_empty() {
+    let shop = Shop::start("").await;
+    shop.publish(0..2).await;
+    let script = format!("kill -9 {}", shop.server.process_id());
+    let ran = admin(&shop.server, &["queues", "work", "billing", "--idle", "2s", "--exec", &script]).await;
+    assert_ne!(ran.code, 0, "{ran:?}");
 }
 
 #[tokio::test]

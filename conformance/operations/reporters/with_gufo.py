@@ -14,7 +14,8 @@ async def read(client: LiftbridgeClient, stream: str) -> None:
             print("billed", flush=True)
             continue
         report = {"stream": stream, "partition": 0, "offset": message.offset, "error": "bank is down"}
-        await client.publish(json.dumps(report).encode(), stream="billing.failed", partition=0, ack_policy=AckPolicy.ALL)
+        value = json.dumps(report).encode()
+        await client.publish(value, stream="billing.failed", partition=0, ack_policy=AckPolicy.ALL)
 
 
 async def main() -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from brokers import ApacheKafka, java, tool_command
 from clients import Admin, consumer, result
@@ -146,8 +147,9 @@ def test_consumer(server, kafka, in_turns):
 @pytest.mark.parametrize("consumers", [1, 8])
 def test_share_consumers(server, kafka, in_turns, consumers):
     def with_state_syncs(interval):
-        change = ["--alter", "--topic", "__share_group_state", "--add-config", f"flush.messages={interval}"]
-        run(*java("kafka.admin.ConfigCommand", "--bootstrap-server", kafka.address, *change))
+        entry = ConfigEntry("flush.messages", str(interval), incremental_operation=AlterConfigOpType.SET)
+        change, admin = ConfigResource("topic", "__share_group_state", incremental_configs=[entry]), Admin(kafka)
+        admin.incremental_alter_configs([change])[change].result()
         return share(kafka, there, consumers)
 
     with new_topic(server) as here, new_topic(kafka) as there:

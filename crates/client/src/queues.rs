@@ -93,8 +93,8 @@ impl QueueBuilder {
     }
 }
 
-/// A member of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs for an hour at most.
-/// It waits out failures of servers and connections.
+/// A member of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs for an hour at
+/// most. It waits out failures of servers and connections.
 ///
 /// Dropping it is like [`Self::close`] without the wait.
 #[derive(Debug)]

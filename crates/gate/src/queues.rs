@@ -116,7 +116,7 @@ impl Governed for QueuePlan {
         let is_altered =
             |before: &&Arc<Queue>| self.alters() || !before.has_kafka_defaults() && self.added().next().is_some();
         let altered = self.before.iter().filter(is_altered).flat_map(|before| named_streams(before));
-        // The streams of reports and of retries may have been there before, and a report makes the server copy from them.
+        // The streams of reports and retries may have been there before, and the server copies from both.
         let has_reports = self.after.settings().reports && self.copies_more();
         let copied = self.after.streams.keys().filter(move |name| has_reports || self.added().any(|it| it == *name));
         let retries = self.targets.last().filter(|_| has_reports).map(String::as_str);

@@ -149,11 +149,8 @@ async fn answer_frame(session: &mut Session, frame: Bytes, claim: &mut Claim) ->
             .into(),
         SASL_AUTHENTICATE => {
             let request: m::sasl_authenticate::Request = body(&header, reader)?;
-            header
-                .response::<m::sasl_authenticate::Request>(
-                    &Box::pin(session.on_authenticate(&request.auth_bytes)).await?,
-                )
-                .into()
+            let response = Box::pin(session.on_authenticate(&request.auth_bytes)).await?;
+            header.response::<m::sasl_authenticate::Request>(&response).into()
         }
         JOIN_GROUP => {
             let named = client_id_and_host(session);

@@ -40,7 +40,7 @@ struct Content {
     _memory: ReadBatches,
 }
 
-/// What a member's request comes to, for now.
+/// The next step of a member's request.
 #[derive(Debug)]
 pub(crate) enum Step {
     Given(Handout),

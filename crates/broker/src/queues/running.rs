@@ -189,8 +189,8 @@ impl QueueCalls<'_> {
     }
 }
 
-/// A forced election, or a power cut on a stream that does not sync, takes messages out of a log, and other messages get
-/// their offsets. These were written by a later leader than the one that has reached them.
+/// A forced election, or a power cut on a stream that does not sync, takes messages out of a log, and other messages
+/// get their offsets. These were written by a later leader than the one that has reached them.
 async fn agreed_end(source: &Source, head: &Head) -> Result<Offset, QueueError> {
     // A new state begins among the messages from before the queue got the stream. Epochs are indexes of the metadata.
     let epoch = head.reach_epoch.max(LeaderEpoch::new(head.id.generation));

@@ -12,8 +12,8 @@ use super::PRODUCE;
 use crate::offer::Offer;
 use crate::session::Session;
 
-/// Features that are at their version 2 from a feature level on. By the first one, Java's client and franz-go choose the
-/// second generation of transactions.
+/// Features that are at their version 2 from a feature level on. By the first one, Java's client and franz-go choose
+/// the second generation of transactions.
 const FEATURES: [(&str, u32); 2] = [("transaction.version", TRANSACTIONS_LEVEL), ("share.version", QUEUES_LEVEL)];
 /// Older clients fail on a feature whose lowest version is 0.
 const SUPPORTED_FEATURES_VERSION: i16 = 4;

@@ -56,11 +56,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
             let (name, partitions, at) = (name.as_str().to_owned(), numbers(&partitions), at.as_nanos());
             Wire::SetReadonly(v1::SetReadonlyCommand { name, partitions, readonly, at })
         }
-        Command::AlterStream(AlterStream { name, changes, unset }) => {
-            let changes = Some(overrides::encode(&changes));
-            let unset = unset.iter().map(|setting| setting.name().to_owned()).collect();
-            Wire::AlterStream(v1::AlterStreamCommand { name: name.as_str().to_owned(), changes, unset })
-        }
+        Command::AlterStream(command) => Wire::AlterStream(encode_alter(&command)),
         Command::FenceBroker(life) => Wire::FenceBroker(encode_life(&life)),
         Command::UnfenceBroker(life) => Wire::UnfenceBroker(encode_life(&life)),
         Command::ChangeInSync(command) => Wire::ChangeInSync(v1::ChangeInSyncCommand {
@@ -105,6 +101,11 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::ChangeAccess(change) => Wire::ChangeAccess(v1::AccessCommand { change: Some(change.to_wire()) }),
     };
     v1::MetadataCommand { version: VERSION, command: Some(command) }.encode_to_vec()
+}
+
+fn encode_alter(AlterStream { name, changes, unset }: &AlterStream) -> v1::AlterStreamCommand {
+    let unset = unset.iter().map(|setting| setting.name().to_owned()).collect();
+    v1::AlterStreamCommand { name: name.as_str().to_owned(), changes: Some(overrides::encode(changes)), unset }
 }
 
 /// Decodes the data of an entry.

@@ -131,6 +131,10 @@ impl World {
             return Ok(());
         }
         let of_reader = |broken: String| format!("a reader of {partition} ({way:?}) from {from} {broken}");
+        // The message that explains a gap of compaction may be new to the rules, if its log was closed at its commit.
+        for (offset, value) in records.iter().filter(|_| self.unseen.contains(partition)) {
+            self.rules.transactions.on_stored(*partition, *offset, number_of(value).unwrap_or_default())?;
+        }
         let mut next = *from;
         for (offset, value) in records {
             if !(next..self.rules.watermarks.highest(*partition)).contains(offset) {

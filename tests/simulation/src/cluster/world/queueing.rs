@@ -14,7 +14,7 @@ use crate::cluster::checkers::Given;
 use crate::cluster::process::Client;
 use crate::cluster::replica::Replica;
 use crate::cluster::server::Server;
-use crate::cluster::words::{PartitionKey, QUEUE};
+use crate::cluster::words::{OUTPUT, PartitionKey, QUEUE};
 
 /// The longest time for which a member works on a message, and is frozen. The lock is between the two.
 const WORK_MAX: Duration = Duration::from_millis(300);
@@ -158,8 +158,9 @@ impl World {
                 0 => self.serve_anywhere(Client::create_queue)?,
                 _ => {}
             }
-            // A stream that is deleted for good leaves nothing to ask for.
-            self.queueing.is_empty |= !self.has_queue() && self.some_target(Replica::is_output).is_none();
+            // The stream may have been refused, or deleted before the queue was made.
+            let has_stream = self.furthest_state().is_none_or(|state| state.streams().get(OUTPUT).is_some());
+            self.queueing.is_empty |= !self.has_queue() && !has_stream;
         }
         if self.has_queue() {
             self.count("queues drained");

@@ -146,6 +146,9 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
         make_traffic(server)
 
     wait_until(lambda: Page(*cluster).sum("liftbridge_consumer_group_lag", group="billing") == 9, "the lag")
+    cluster.a.admin("queues", "create", "jobs", "--streams", "weather", "--dead-letter", "drop")
+    # One server shows it, although it never had a member.
+    wait_until(lambda: Page(*cluster).values("liftbridge_queue_backlog", queue="jobs") == [9], "the backlog")
     page = Page(*cluster)
     # Followers must not count, or each sum over the servers would be three times too large.
     assert page.sum("liftbridge_messages_in_total", stream="weather") == 9

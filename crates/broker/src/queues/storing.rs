@@ -9,7 +9,7 @@ use liftbridge_keeper::{Holdings, KeeperError, Shard};
 use liftbridge_queues::{
     AskProgress, Head, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
 };
-use liftbridge_types::{PartitionId, SyncPolicy};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, SyncPolicy};
 use tokio::task::JoinSet;
 
 use super::changing::QUEUE_NAMES;
@@ -98,7 +98,8 @@ impl QueueCalls<'_> {
         };
         let ((heads, mut wanted), _) = store.apply(look).await.map_err(unavailable)?;
         let ids = Vec::from_iter(heads.iter().map(|head| head.id).filter(|id| self.is_deleted(*id)));
-        wanted.extend(heads.iter().filter(|head| self.may_be_ahead(head)).map(|head| head.id));
+        let unstored = if has_changed { self.unstored(partition, &heads) } else { Vec::new() };
+        wanted.extend(heads.iter().chain(&unstored).filter(|head| self.may_be_ahead(head)).map(|head| head.id));
         if !ids.is_empty() {
             store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
         }
@@ -111,6 +112,15 @@ impl QueueCalls<'_> {
         )
         .await;
         Ok(())
+    }
+
+    /// The heads that a store lacks, of queues that begin behind some messages. Each is as old as its start.
+    fn unstored(self, store: PartitionId, stored: &[Head]) -> Vec<Head> {
+        let stored = BTreeSet::from_iter(stored.iter().map(|head| head.id));
+        let own = self.all().into_iter().filter(|queue| home_of(queue.id) == store);
+        let lacking = own.flat_map(|queue| self.partitions_of(&queue)).filter(|it| !stored.contains(&it.id));
+        let head = |it: super::Queued| Head::new(it.id, LeaderEpoch::new(it.id.generation), it.start);
+        lacking.filter(|it| it.start > Offset::ZERO).map(head).collect()
     }
 
     /// A log that does not sync may have lost messages before its new leadership. Only a load finds that out, and a

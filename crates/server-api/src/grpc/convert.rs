@@ -25,8 +25,8 @@ use thiserror::Error;
 pub(crate) use access::{access_standing, applied_limit};
 pub use activity::activity_event;
 pub(crate) use admin::{
-    cluster_status, explained_partition, keys_change, keys_report, move_replicas, replica_move, trim_partition,
-    troubled_page,
+    cluster_status, explained_partition, keys_change, keys_report, milliseconds, move_replicas, replica_move,
+    trim_partition, troubled_page,
 };
 pub(crate) use create_stream::{alter_stream, create_stream};
 pub(crate) use cursors::{fetch_cursor, found_cursor, set_cursor};

@@ -76,7 +76,7 @@ impl ApiService {
         let Taken { messages, lock } = taking.ok_or_else(work::stopping)?.map_err(refused)?;
         Ok(v1::TakeResponse {
             messages: messages.into_iter().map(convert::taken).collect(),
-            lock_ms: convert::millis(lock),
+            lock_ms: super::convert::milliseconds(lock),
         })
     }
 

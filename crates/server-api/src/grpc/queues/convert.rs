@@ -12,12 +12,8 @@ use liftbridge_queues::{HandoutOutcome, Place, QueueError, Reason, Settlement, V
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
 use tonic::Status;
 
-use crate::grpc::convert::inclusive;
+use crate::grpc::convert::{inclusive, milliseconds};
 use crate::grpc::status;
-
-pub(super) fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
-}
 
 pub(super) fn verdict(outcome: v1::QueueOutcome, error: &str, delay_ms: Option<u64>) -> Result<Verdict, QueueError> {
     let name = match outcome {
@@ -95,7 +91,7 @@ pub(super) fn described(DescribedQueue { queue, members, partitions, troubles }:
         given: progress.given,
         waiting: progress.waiting,
         leaving: progress.leaving,
-        open_for_ms: millis(open_for),
+        open_for_ms: milliseconds(open_for),
         acked: progress.head.totals.acked,
         dead: progress.head.totals.dead.iter().sum(),
         dropped: progress.head.totals.dropped,

@@ -145,7 +145,7 @@ impl Work {
             let delivery = v1::WorkDelivery {
                 handouts: handouts.into_iter().filter_map(|handout| self.wire_handout(&handout)).collect(),
                 has_more: self.member.has_offer(),
-                lock_ms: convert::millis(used.request().0.settings().lock),
+                lock_ms: crate::grpc::convert::milliseconds(used.request().0.settings().lock),
             };
             place.send(Ok(v1::WorkResponse { delivery: Some(delivery), answer: None }));
         }

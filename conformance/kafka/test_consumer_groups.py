@@ -127,6 +127,8 @@ def test_a_static_member_and_the_server_come_back_without_a_rebalance(broker, gr
     epoch = server.shown("groups", "describe", "billing")["epoch"]
     group.members.pop().close()
     replace_coordinators(broker)
+    # librdkafka's admin client can queue a request for a connection that it has given up, and then never sends it.
+    group.admin = Admin(broker)
     member = group.join(group_instance_id="b", group_remote_assignor="range")
     group.wait_for([2, 2])
     member.commit(offsets=[TopicPartition("orders", 0, 4)], asynchronous=False)

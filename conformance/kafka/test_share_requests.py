@@ -29,6 +29,12 @@ NO_STATE = (-1, -1)
 ONLY_RENEW = {"is_renew_ack": True, "max_wait_ms": 0, "min_bytes": 0, "max_bytes": 0, "max_records": 0, "batch_size": 0}
 
 
+@pytest.fixture(params=["server", pytest.param("kafka", marks=pytest.mark.full)])
+def broker(request):
+    """Kafka's turn only shows that the tests are right. Run it when you change them."""
+    return request.getfixturevalue(request.param)
+
+
 @pytest.fixture
 def group(cleanup, broker):
     """The topic exists, and the group does not yet."""
@@ -316,6 +322,8 @@ def test_the_lag_counts_the_records_that_are_not_done(group):
 def test_offsets_are_altered_and_deleted_while_a_group_has_no_members(group):
     codes = lambda answer: {index: it.error_code for index, it in partitions_of(answer).items()}
     group.produce(10)
+    # Kafka's coordinator learns of a new topic later than its leader.
+    wait_until(lambda: codes(group.alter_offsets({0: 1})) != {0: UNKNOWN_PARTITION}, "the topic at the coordinator")
     altered = group.alter_offsets({0: 4, 7: 0})
     assert (altered.error_code, codes(altered)) == (0, {0: 0, 7: UNKNOWN_PARTITION})
     assert codes(group.alter_offsets({0: 0}, "missing")) == {0: UNKNOWN_PARTITION}

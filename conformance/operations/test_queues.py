@@ -1,4 +1,4 @@
-"""Queues with clients that know nothing of them, with the archive, after a restore, and in an upgrade."""
+"""Queues with clients that know nothing of them, with the archive, and after a restore."""
 
 import os
 import sys
@@ -8,7 +8,7 @@ import httpx
 import pytest
 import stores
 from server import DEADLINE, launch, run, wait_until
-from tiers import SOON_COLD, archive, refusal, value
+from tiers import SOON_COLD, archive, publish, refusal, value
 
 HERE = Path(__file__).parent
 
@@ -110,6 +110,33 @@ def test_a_restored_queue_is_never_ahead_of_its_dead_letters(folder, tiered, tmp
         assert work(new, 29) == list(range(1, 30))
 
 
+def test_a_backup_right_after_a_power_cut_skips_no_message(folder, tiered, tmp_path_factory):
+    old = tiered(folder, "old")
+    old.admin("streams", "create", "weather", "--sync", "never")
+    publish(old, range(3))
+    old.stop()
+    old.start()
+    [log] = (old.directory / "data").glob("streams/*-weather/0/*.log")
+    on_disk = log.read_bytes()
+    publish(old, range(90, 94))
+    old.admin("queues", "create", "billing", "--streams", "weather")
+    old.admin("queues", "create", "unused", "--streams", "weather", "--start", "new")
+    old.admin("queues", "work", "billing", "--count", "7", "--exec", "true")
+    old.kill()
+    log.write_bytes(on_disk)
+    (old.directory / "data" / "running").write_text("another boot, unsynced\n")
+
+    old.start()
+    # These get the offsets of the lost messages, which both queues have behind them.
+    publish(old, range(3, 9))
+    old.admin("backup", "create", "monday")
+    with stores.folder(tmp_path_factory.mktemp("other")) as store:
+        new = tiered(store, "new")
+        new.admin("restore", "--from", folder.url, "--backup", "monday", "--yes")
+        assert new.shown("queues", "describe", "unused")["partitions"][0]["oldest"] == 3
+        assert work(new, 6) == list(range(3, 9))
+
+
 def test_a_restore_names_dead_letters_that_were_not_archived(folder, tiered, tmp_path_factory):
     old = tiered(folder, "old")
     old.admin("streams", "create", "weather", *SOON_COLD)
@@ -138,14 +165,7 @@ def test_a_queue_works_on_a_mount(folder, tiered, new_server):
 
 
 def test_queues_wait_for_their_feature_level(new_server):
-    """With `LIFTBRIDGE_OLD_PROGRAMS`, that release founds the cluster."""
     server = new_server()
-    new = server.programs
-    if "LIFTBRIDGE_OLD_PROGRAMS" in os.environ:
-        server.programs = Path(os.environ["LIFTBRIDGE_OLD_PROGRAMS"])
-        server.start()
-        server.stop()
-    server.programs = new
     server.configure({"clustering.upgrade.finalize": "manual"})
     server.start_with()
     server.create("weather")

@@ -63,6 +63,15 @@ impl Head {
         let (reach_epoch, totals) = Default::default();
         Self { id, leader_epoch, term: 0, write: 0, confirmed: 0, reach: start, reach_epoch, totals }
     }
+
+    /// The state says nothing about messages of a later epoch than this, even if their offsets are before `reach`.
+    ///
+    /// A forced election, or a power cut on a stream that does not sync, takes messages out of a log. Other messages
+    /// get their offsets, from a later leader.
+    pub fn known_epoch(&self) -> LeaderEpoch {
+        // A new state begins among the messages from before the queue got the stream. Epochs are metadata indexes.
+        self.reach_epoch.max(LeaderEpoch::new(self.id.generation))
+    }
 }
 
 /// Counts of messages since the queue got the stream.

@@ -206,11 +206,6 @@ impl Store {
         self.states.keys().copied()
     }
 
-    /// The heads of all states.
-    pub fn heads(&self) -> impl Iterator<Item = Head> {
-        self.states.values().map(|kept| kept.head)
-    }
-
     /// The states in which a message waits for its copy.
     pub fn with_leaving(&self) -> impl Iterator<Item = StateId> {
         self.states.iter().filter(|(_, kept)| kept.pages.values().any(|page| page.has_leaving)).map(|(id, _)| *id)

@@ -1,4 +1,4 @@
-//! Reads blocks for subscribers, and finds messages by time.
+//! Reads blocks for subscribers, and finds messages by time and by epoch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -297,6 +297,33 @@ impl Archives {
             late.find_map(|batch| batch.find_client_time(time, offsets))
         };
         self.search(pointer, |span| span.client_time >= time, in_block).await
+    }
+
+    /// The offset before which all messages are of `epoch` or earlier, at most `end`. Lost ones count as later.
+    ///
+    /// # Errors
+    /// As [`Self::block`].
+    pub async fn end_of_epoch(
+        &self,
+        pointer: &ArchivePointer,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<Offset, ArchiveError> {
+        let (mut low, mut high) = (pointer.start.min(end), pointer.end.min(end));
+        // The last message usually answers it.
+        let mut probe = high.previous().unwrap_or_default();
+        while low < high {
+            let block = self.block(pointer, probe, 0).await?;
+            let headers = block.batches.iter().map(Batch::header);
+            // Compaction leaves offsets without a batch. These count for the batch before them, or for the first one.
+            match headers.clone().rfind(|it| it.base_offset <= probe).or_else(|| headers.clone().next()) {
+                Some(it) if it.leader_epoch <= epoch => low = it.end_offset().clamp(probe.plus(1), high),
+                Some(it) => high = it.base_offset.clamp(low, probe),
+                None => high = probe,
+            }
+            probe = low.plus(high.since(low) / 2);
+        }
+        Ok(low)
     }
 
     /// The first result of `in_block` among the blocks that may have one.

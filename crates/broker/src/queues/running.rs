@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::Queue;
 use liftbridge_queues::{Head, Place, QueueError, State, StoreAction};
-use liftbridge_types::{LeaderEpoch, Offset};
+use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Queued;
@@ -189,11 +189,9 @@ impl QueueCalls<'_> {
     }
 }
 
-/// A forced election, or a power cut on a stream that does not sync, takes messages out of a log, and other messages
-/// get their offsets. These were written by a later leader than the one that has reached them.
+/// Up to here the log has the messages that the state is about.
 async fn agreed_end(source: &Source, head: &Head) -> Result<Offset, QueueError> {
-    // A new state begins among the messages from before the queue got the stream. Epochs are indexes of the metadata.
-    let epoch = head.reach_epoch.max(LeaderEpoch::new(head.id.generation));
+    let epoch = head.known_epoch();
     if source.epoch <= epoch {
         return Ok(source.replica.status().log_end);
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_keeper::{Holdings, KeeperError, Shard};
 use liftbridge_queues::{
-    AskProgress, Head, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
+    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
 };
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, SyncPolicy};
+use liftbridge_types::{PartitionId, SyncPolicy};
 use tokio::task::JoinSet;
 
 use super::changing::QUEUE_NAMES;
@@ -89,17 +89,14 @@ impl QueueCalls<'_> {
         (0..QUEUES.partitions).filter_map(PartitionId::new).filter(is_led)
     }
 
-    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait,
-    /// and those that may be ahead of their log.
+    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait.
     async fn sweep(self, partition: PartitionId, has_changed: bool) -> Result<(), QueueError> {
         let store = self.store(partition).await?;
         let look = |store: &mut Store| {
-            (Vec::from_iter(store.heads().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
+            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
         };
-        let ((heads, mut wanted), _) = store.apply(look).await.map_err(unavailable)?;
-        let ids = Vec::from_iter(heads.iter().map(|head| head.id).filter(|id| self.is_deleted(*id)));
-        let unstored = if has_changed { self.unstored(partition, &heads) } else { Vec::new() };
-        wanted.extend(heads.iter().chain(&unstored).filter(|head| self.may_be_ahead(head)).map(|head| head.id));
+        let ((mut ids, wanted), _) = store.apply(look).await.map_err(unavailable)?;
+        ids.retain(|id| self.is_deleted(*id));
         if !ids.is_empty() {
             store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
         }
@@ -112,24 +109,6 @@ impl QueueCalls<'_> {
         )
         .await;
         Ok(())
-    }
-
-    /// The heads that a store lacks, of queues that begin behind some messages. Each is as old as its start.
-    fn unstored(self, store: PartitionId, stored: &[Head]) -> Vec<Head> {
-        let stored = BTreeSet::from_iter(stored.iter().map(|head| head.id));
-        let own = self.all().into_iter().filter(|queue| home_of(queue.id) == store);
-        let lacking = own.flat_map(|queue| self.partitions_of(&queue)).filter(|it| !stored.contains(&it.id));
-        let head = |it: super::Queued| Head::new(it.id, LeaderEpoch::new(it.id.generation), it.start);
-        lacking.filter(|it| it.start > Offset::ZERO).map(head).collect()
-    }
-
-    /// A log that does not sync may have lost messages before its new leadership. Only a load finds that out, and a
-    /// backup must not keep the state as it is.
-    fn may_be_ahead(self, Head { id, leader_epoch, .. }: &Head) -> bool {
-        let stream = self.node.replicas.streams.get_by_id(id.place.stream);
-        let stream = stream.filter(|it| id.generation != StateId::REPLAYS && it.settings.sync != SyncPolicy::Commit);
-        let agreed = stream.and_then(|stream| self.broker.agreed(stream.name.as_str()));
-        agreed.is_some_and(|it| it.partition(id.place.partition).is_some_and(|it| it.leader_epoch > *leader_epoch))
     }
 
     /// Each id is an index of the metadata log, so what is merely new here does not count.

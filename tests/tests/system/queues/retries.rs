@@ -123,9 +123,7 @@ async fn messages_that_get_the_offsets_of_those_lost_in_a_power_cut_are_given() 
 
     let shop = Shop::start_in(shop.directory).await;
     shop.publish(["a", "b", "c"]).await;
-    // The state is corrected without a member, so a backup has the right one.
     for queue in ["billing", "unused"] {
-        until(&shop.client, queue, |it| it.backlog == Some(3)).await;
         assert_eq!(shop.run(&format!("queues work {queue} --idle 2s --exec cat")).await, "abc");
     }
     shop.run(report).await;

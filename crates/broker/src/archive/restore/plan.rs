@@ -21,7 +21,7 @@ const LOSSES_MAX: usize = 10;
 /// What a restore is going to do.
 pub(super) struct Plan {
     pub(super) request: Restore,
-    /// Not the server's own: a trial must not change where the server looks for an archive.
+    /// As the old cluster saw them, with its leader epochs. A trial must not change where the server looks for one.
     pub(super) archives: Archives,
     pub(super) folder: Folder,
     pub(super) catalogue: Catalogue,
@@ -54,7 +54,8 @@ impl Plan {
         if cluster_id == own_id && !matches!(request.mode, RestoreMode::Refer | RestoreMode::Copy) {
             return Err(Refused("this is the cluster's own archive: it can be neither adopted nor mounted".to_owned()));
         }
-        let archives = Archives::new(own_id, stores.clone(), node.replicas.host.keys().clone(), CACHE_BYTES);
+        let archives =
+            Archives::new(cluster_id.clone(), stores.clone(), node.replicas.host.keys().clone(), CACHE_BYTES);
         let location = ArchiveLocation { cluster_id, url: store.url().to_owned() };
         let folder = archives.learn(&location)?;
         let State { catalogue, origin, notes } = State::read(&archives, &folder, &request).await?;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use liftbridge_commitlog::Record;
 use liftbridge_keeper::Machine;
 use liftbridge_metadata_raft::{Queue, QueuedStream};
 use liftbridge_queues::{Head, Place, QueueError, State, StateId, Store, StoreAction};
-use liftbridge_types::{LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
+use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Plan, Planned};
@@ -58,7 +59,7 @@ impl QueueCalls<'_> {
             if !(has_stream || old.streams.is_empty() && plan.restores_rights()) {
                 continue;
             }
-            let queue = match self.restore_definition(old, streams, &mut notes).await {
+            let queue = match self.restore_definition(plan, old, streams, &mut notes).await {
                 Err(error @ (QueueError::LevelNotReached | QueueError::Invalid(_) | QueueError::Full(_))) => {
                     notes.push(format!("the queue `{}` is left out: {error}", old.name.as_str().escape_debug()));
                     continue;
@@ -66,7 +67,7 @@ impl QueueCalls<'_> {
                 restored => restored?,
             };
             let own = states.remove(&old.id).into_iter().flatten();
-            let own = Vec::from_iter(own.filter_map(|state| moved(state, old, &queue, streams)));
+            let own = try_join_all(own.filter_map(|state| moved(plan, state, old, &queue, streams))).await?;
             notes.extend(missing_letters(old, &own, streams));
             let end = Instant::now() + STORE_PATIENCE;
             while let Err(error) = self.restore_states(queue.id, &own).await {
@@ -83,6 +84,7 @@ impl QueueCalls<'_> {
     /// it work through the same messages again.
     async fn restore_definition(
         self,
+        plan: &Plan,
         old: &Queue,
         streams: &Restored<'_>,
         notes: &mut Vec<String>,
@@ -102,10 +104,10 @@ impl QueueCalls<'_> {
                 continue;
             }
             let restored = restored.filter(|(planned, _)| planned.stream.id == queued.stream_id);
-            let (stream_id, starts) = restored.map_or((StreamId::new(0), Vec::new()), |(planned, id)| {
-                let ends = planned.stream.pointers.iter().map(|pointer| pointer.end);
-                (*id, queued.starts.iter().zip(ends).map(|(start, end)| end.min(*start)).collect())
-            });
+            let (stream_id, pointers) =
+                restored.map_or((StreamId::new(0), &[][..]), |(planned, id)| (*id, &planned.stream.pointers));
+            let cut = |(pointer, start)| agreed_end(plan, pointer, LeaderEpoch::new(queued.generation), start);
+            let starts = try_join_all(pointers.iter().zip(queued.starts.iter().copied()).map(cut)).await?;
             queue.streams.insert(name, QueuedStream { generation: 0, stream_id, starts });
         }
         if present.is_none() {
@@ -157,18 +159,38 @@ fn missing_letters(old: &Queue, states: &[State], streams: &Restored<'_>) -> Opt
     })
 }
 
-/// A state under the new ids, cut to the restored end. `None` if its stream is not restored for this queue.
-fn moved(mut state: State, old: &Queue, queue: &Queue, streams: &Restored<'_>) -> Option<State> {
+/// A leader cuts a state to its log only when it loads it. So a state can be ahead: see [`Head::known_epoch`].
+async fn agreed_end(
+    plan: &Plan,
+    pointer: &ArchivePointer,
+    epoch: LeaderEpoch,
+    reach: Offset,
+) -> Result<Offset, QueueError> {
+    plan.archives.end_of_epoch(pointer, epoch, reach).await.map_err(QueueError::unavailable)
+}
+
+/// A state under the new ids, cut to the restored messages. `None` if its stream is not restored for this queue.
+fn moved(
+    plan: &Plan,
+    mut state: State,
+    old: &Queue,
+    queue: &Queue,
+    streams: &Restored<'_>,
+) -> Option<impl Future<Output = Result<State, QueueError>>> {
     let StateId { generation, place: Place { stream, partition }, .. } = state.head.id;
     let (Planned { old_name, stream: restored, .. }, stream) =
         *streams.values().find(|(it, _)| it.stream.id == stream)?;
-    let generation = match generation {
-        StateId::REPLAYS => generation,
+    let (generation, epoch) = match generation {
+        // Replays note no epoch.
+        StateId::REPLAYS => (generation, LeaderEpoch::new(u64::MAX)),
         _ if old.streams.get(old_name.as_str())?.generation != generation => return None,
-        _ => queue.streams.get(&restored.definition.name)?.generation,
+        _ => (queue.streams.get(&restored.definition.name)?.generation, state.head.known_epoch()),
     };
-    state.cut_at(restored.pointers.get(partition.get() as usize)?.end);
+    let pointer = restored.pointers.get(partition.get() as usize)?;
     let id = StateId { queue: queue.id, generation, place: Place { stream, partition } };
-    let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.reach) };
-    Some(State { head, pages: state.pages })
+    Some(async move {
+        state.cut_at(agreed_end(plan, pointer, epoch, state.head.reach).await?);
+        let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.reach) };
+        Ok(State { head, pages: state.pages })
+    })
 }

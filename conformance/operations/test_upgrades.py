@@ -395,3 +395,27 @@ def test_kafkas_clients_work_through_an_upgrade_and_back_and_then_get_transactio
     with closing(Consumer(config | member)) as reader:
         reader.subscribe(["events"])
         assert reader.poll(DEADLINE).value() == b"committed", "the group goes on from its offsets"
+
+
+def test_a_queue_is_refused_during_an_upgrade_and_then_gives_the_messages_of_both_releases(installation, new):
+    if installation.old_level >= 13:
+        pytest.skip("needs an older release without queues")
+    a, b, c = installation.cluster
+    create = ["queues", "create", "billing", "--streams", "orders"]
+    for server in (a, b, c):
+        installation.roll(new, server)
+        assert "upgrade" in refusal(a, *create)
+    assert not {"billing.dead", "__queues"} & {it["name"] for it in a.shown("streams", "list")}
+
+    a.admin("cluster", "upgrade", "finalize", "--yes")
+    wait_for_status(b, 0, "finalized")
+    b.admin(*create)
+    values = a.values("orders")
+
+    def work(server, count):
+        return server.admin("queues", "work", "billing", "--count", str(count), "--exec", "cat; echo").decode().split()
+
+    first = work(c, len(values) // 2)
+    c.stop()
+    installation.install(c, new)
+    assert sorted(first + work(a, len(values) - len(first))) == sorted(values)

@@ -4,6 +4,8 @@ mod cluster;
 mod dead_letters;
 mod retries;
 
+use std::time::Duration;
+
 use liftbridge_client::{Client, Job, Outgoing, Queue, QueuePartitionInfo, ReceivedMessage, Start, Subscribe};
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::server::{Options, Server, next_check, within};
@@ -93,4 +95,23 @@ async fn letters(client: &Client) -> Vec<ReceivedMessage> {
 
 fn header<'a>(message: &'a ReceivedMessage, name: &str) -> Option<&'a str> {
     message.headers.get(name).map(|value| str::from_utf8(value).unwrap())
+}
+
+/// Publishes the largest message that `orders` takes, and returns the bytes of its value.
+async fn publish_largest(client: &Client) -> usize {
+    let message = |bytes| Outgoing::new(vec![7; bytes]).id("order-1").time_to_live(Duration::from_hours(1));
+    let mut bytes = 1024 * 1024;
+    while client.publish_acked("orders", message(bytes)).await.is_err() {
+        bytes -= 8;
+    }
+    bytes
+}
+
+/// There is one letter. It has that message, and an error that was too long.
+fn assert_is_largest_letter(letters: Vec<ReceivedMessage>, bytes: usize) {
+    let [letter] = letters.try_into().unwrap();
+    assert_eq!(letter.value.len(), bytes);
+    assert_eq!(header(&letter, "Liftbridge-Dead-Error").map(str::len), Some(1024));
+    assert_eq!(header(&letter, "Original-Liftbridge-Message-Id"), Some("order-1"));
+    assert!(header(&letter, "Original-Liftbridge-TTL").is_some() && header(&letter, "Liftbridge-TTL").is_none());
 }

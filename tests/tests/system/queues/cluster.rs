@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_types::PartitionId;
+use liftbridge_types::{AckPolicy, PartitionId};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -13,6 +13,8 @@ use super::*;
 
 const MEMBERS: usize = 100;
 const KILL_EVERY: Duration = Duration::from_secs(5);
+/// Each kill comes when the members have got so many more jobs, and more are on their way.
+const JOBS_BEFORE_KILL: u64 = 1000;
 /// Each message whose number is a multiple of this is rejected.
 const REJECT_EVERY: usize = 500;
 
@@ -44,11 +46,12 @@ async fn work(client: Client, tally: Arc<Tally>) {
     }
 }
 
-async fn publish(client: &Client, numbers: std::ops::Range<usize>) {
+async fn publish(client: Client, numbers: std::ops::Range<usize>) {
     let (producer, mut acks) = (client.producer(), Vec::new());
     for number in numbers {
         let partition = PartitionId::new(u32::try_from(number % 3).unwrap()).unwrap();
-        acks.push(producer.publish("orders", Outgoing::new(number.to_string()).partition(partition)).await.unwrap());
+        let message = Outgoing::new(number.to_string()).partition(partition).ack(AckPolicy::All);
+        acks.push(producer.publish("orders", message).await.unwrap());
     }
     futures_util::future::try_join_all(acks).await.unwrap();
 }
@@ -70,17 +73,25 @@ async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers
     let (mut members, mut rounds) = (Vec::from_iter((0..MEMBERS).map(|_| member())), interval(KILL_EVERY));
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-    let began = Instant::now();
+    let (began, mut publishers) = (Instant::now(), JoinSet::new());
     for round in 0..kills {
         rounds.tick().await;
-        // The members are still busy with these at the kill.
-        publish(&client, count * round / kills..count * (round + 1) / kills).await;
+        let busy_at = tally.job_count.load(Ordering::SeqCst) + JOBS_BEFORE_KILL;
+        publishers.spawn(publish(client.clone(), count * round / kills..count * (round + 1) / kills));
+        within("busy members", async {
+            while tally.job_count.load(Ordering::SeqCst) < busy_at {
+                next_check().await;
+            }
+        })
+        .await;
         for killed in members.iter_mut().skip(round % 10).step_by(10) {
             std::mem::replace(killed, member()).abort();
         }
         cluster.members[round % 3].kill().await;
         cluster.members[round % 3].restart().await;
     }
+    println!("the kills took {:?}", began.elapsed());
+    publishers.join_all().await;
     let mut rejected = Vec::from_iter(letters(&client).await.iter().map(|it| it.value.clone()));
     println!("{count} messages, {:?} jobs, {kills} kills, {:?}", tally.job_count, began.elapsed());
 
@@ -93,13 +104,33 @@ async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers
 }
 
 #[tokio::test]
+async fn the_largest_letter_arrives_once_although_its_stream_refuses_and_the_leader_is_killed() {
+    let mut cluster = Cluster::start(3, &Options::default()).await;
+    run(cluster.members[0].running(), "streams create --name orders --replication-factor 3").await;
+    run(cluster.members[0].running(), "queues create billing --streams orders").await;
+    let leader = cluster.until("a leader", &cluster.members[0].id, "orders", |it| it.isr.len() == 3).await.leader;
+    let client = client_of(cluster.other_than(&leader)).await;
+    let bytes = publish_largest(&client).await;
+    run(cluster.other_than(&leader), "streams set-readonly billing.dead").await;
+    let mut member = client.queue("billing").open().await.unwrap();
+    next(&mut member).await.reject("x".repeat(5000)).await.unwrap();
+    member.close().await;
+    until(&client, "billing", |it| it.leaving == 1).await;
+
+    cluster.member(&leader).kill().await;
+    until(&client, "billing", |it| it.leaving == 1).await;
+    run(cluster.other_than(&leader), "streams set-readonly billing.dead --off").await;
+    assert_is_largest_letter(letters(&client).await, bytes);
+}
+
+#[tokio::test]
 async fn the_commands_work_on_any_server() {
     let cluster = Cluster::start(3, &Options::default()).await;
     let [a, b, c] = [0, 1, 2].map(|index| cluster.members[index].running());
     run(a, "streams create --name orders --partitions 3 --replication-factor 3").await;
     run(b, "queues create billing --streams orders --lock 30s --tries 2 --retry 1ms").await;
     let client = client_of(c).await;
-    publish(&client, 0..6).await;
+    publish(client.clone(), 0..6).await;
     let script = r#"v=$(cat); [ "$v" != 4 ] || { echo bank is down >&2; exit 1; }"#;
     admin(c, &["queues", "work", "billing", "--count", "7", "--exec", script]).await.succeeded();
     until(&client, "billing", is_done).await;

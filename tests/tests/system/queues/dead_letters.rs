@@ -1,17 +1,11 @@
 //! Dead letters, and their replay.
 
-use std::time::Duration;
-
 use super::*;
 
 #[tokio::test]
 async fn the_largest_letter_arrives_once_although_its_stream_refuses_and_the_server_is_killed() {
     let shop = Shop::start("").await;
-    let message = |bytes| Outgoing::new(vec![7; bytes]).id("order-1").time_to_live(Duration::from_hours(1));
-    let mut bytes = 1024 * 1024;
-    while shop.client.publish_acked("orders", message(bytes)).await.is_err() {
-        bytes -= 8;
-    }
+    let bytes = publish_largest(&shop.client).await;
     shop.run("streams set-readonly billing.dead").await;
     let mut member = shop.member(1).await;
     next(&mut member).await.reject("x".repeat(5000)).await.unwrap();
@@ -20,11 +14,7 @@ async fn the_largest_letter_arrives_once_although_its_stream_refuses_and_the_ser
     // The copy needs no member.
     let shop = shop.killed_and_started().await;
     shop.run("streams set-readonly billing.dead --off").await;
-    let [letter] = letters(&shop.client).await.try_into().unwrap();
-    assert_eq!(letter.value.len(), bytes);
-    assert_eq!(header(&letter, "Liftbridge-Dead-Error").map(str::len), Some(1024));
-    assert_eq!(header(&letter, "Original-Liftbridge-Message-Id"), Some("order-1"));
-    assert!(header(&letter, "Original-Liftbridge-TTL").is_some() && header(&letter, "Liftbridge-TTL").is_none());
+    assert_is_largest_letter(letters(&shop.client).await, bytes);
 }
 
 #[tokio::test]

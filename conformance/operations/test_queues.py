@@ -8,7 +8,7 @@ import httpx
 import pytest
 import stores
 from server import DEADLINE, launch, run, wait_until
-from tiers import SOON_COLD, archive, publish, refusal, value
+from tiers import SOON_COLD, archive, local_start, publish, refusal, value
 
 HERE = Path(__file__).parent
 
@@ -110,9 +110,11 @@ def test_a_restored_queue_is_never_ahead_of_its_dead_letters(folder, tiered, tmp
         assert work(new, 29) == list(range(1, 30))
 
 
-def test_a_backup_right_after_a_power_cut_skips_no_message(folder, tiered, tmp_path_factory):
+@pytest.fixture
+def after_power_cut(folder, tiered):
+    """The stream has lost offsets 3 to 6, which its two queues have behind them."""
     old = tiered(folder, "old")
-    old.admin("streams", "create", "weather", "--sync", "never")
+    old.admin("streams", "create", "weather", "--sync", "never", *SOON_COLD)
     publish(old, range(3))
     old.stop()
     old.start()
@@ -125,11 +127,19 @@ def test_a_backup_right_after_a_power_cut_skips_no_message(folder, tiered, tmp_p
     old.kill()
     log.write_bytes(on_disk)
     (old.directory / "data" / "running").write_text("another boot, unsynced\n")
-
     old.start()
-    # These get the offsets of the lost messages, which both queues have behind them.
-    publish(old, range(3, 9))
-    old.admin("backup", "create", "monday")
+    return old
+
+
+def test_a_queue_skips_no_message_that_was_archived_after_a_power_cut(after_power_cut):
+    archive(after_power_cut, range(3, 60))
+    wait_until(lambda: local_start(after_power_cut) > 7, "the deletion of archived files")
+    assert work(after_power_cut, 57) == list(range(3, 60))
+
+
+def test_a_backup_right_after_a_power_cut_skips_no_message(after_power_cut, folder, tiered, tmp_path_factory):
+    publish(after_power_cut, range(3, 9))
+    after_power_cut.admin("backup", "create", "monday")
     with stores.folder(tmp_path_factory.mktemp("other")) as store:
         new = tiered(store, "new")
         new.admin("restore", "--from", folder.url, "--backup", "monday", "--yes")

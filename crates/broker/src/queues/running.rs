@@ -22,6 +22,8 @@ const IDLE_TIME: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed load or write.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long a load waits for the archive. Its download goes on, so the next load gets further.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
 /// The shortest and the longest time between two surveys of the partitions.
 const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(10);
 const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -176,7 +178,7 @@ impl QueueCalls<'_> {
         led.change(|it| it.is_store_full = answer.is_full);
         for state in answer.states {
             let Some(source) = sources.remove(&state.head.id.place) else { continue };
-            match agreed_end(&source, &state.head).await {
+            match self.agreed_end(&source, &state.head).await {
                 Ok(end) => led.load(source, state, end),
                 Err(error) => result = Err(error),
             }
@@ -187,19 +189,27 @@ impl QueueCalls<'_> {
             (false, false) => Err(QueueError::unavailable("another server has loaded a partition that this one leads")),
         }
     }
-}
 
-/// Up to here the log has the messages that the state is about.
-async fn agreed_end(source: &Source, head: &Head) -> Result<Offset, QueueError> {
-    let epoch = head.known_epoch();
-    if source.epoch <= epoch {
-        return Ok(source.replica.status().log_end);
-    }
-    match source.replica.end_of_epoch(epoch).await {
-        Ok((_, end)) => Ok(end),
-        // Damage stays, and must not stop the queue before its messages reach it.
-        Err(liftbridge_partition::ReadFailure::Damaged(_)) => Ok(source.replica.status().log_end),
-        Err(error) => Err(QueueError::unavailable(error)),
+    /// Up to here the log has the messages that the state is about.
+    async fn agreed_end(self, source: &Source, head: &Head) -> Result<Offset, QueueError> {
+        let (epoch, log_end) = (head.known_epoch(), source.replica.status().log_end);
+        if source.epoch <= epoch {
+            return Ok(log_end);
+        }
+        let end = match source.replica.end_of_epoch(epoch).await {
+            Ok((Some(_), end)) => return Ok(end),
+            Ok((None, first_in_files)) => first_in_files.min(head.reach),
+            // Damage stays, and must not stop the queue before its messages reach it.
+            Err(liftbridge_partition::ReadFailure::Damaged(_)) => return Ok(log_end),
+            Err(error) => return Err(QueueError::unavailable(error)),
+        };
+        // The files have only later epochs, so this one may end in the archive.
+        let Some(pointer) = source.replica.published_state().archived().filter(|it| end <= it.end) else {
+            return Ok(end);
+        };
+        let search = self.node.replicas.archive.archives().end_of_epoch(&pointer, epoch, end);
+        let found = timeout(ARCHIVE_PATIENCE, search).await;
+        found.map_err(|_| QueueError::unavailable("the archive does not answer"))?.map_err(QueueError::unavailable)
     }
 }
 

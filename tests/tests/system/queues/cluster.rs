@@ -22,7 +22,9 @@ const REJECT_EVERY: usize = 500;
 struct Tally {
     is_acked: Vec<AtomicBool>,
     is_processed: Vec<AtomicBool>,
-    came_after_ack: AtomicU64,
+    /// A forgotten ack shows here. A job that merely comes after the ack does not: a former leader may have sent it
+    /// long before, and its outcome is refused.
+    acked_again: AtomicU64,
     job_count: AtomicU64,
 }
 
@@ -38,10 +40,12 @@ async fn work(client: Client, tally: Arc<Tally>) {
         let job = member.next().await.unwrap();
         let (number, tally): (usize, _) = (text(&job).parse().unwrap(), Arc::clone(&tally));
         tally.job_count.fetch_add(1, Ordering::SeqCst);
-        tally.came_after_ack.fetch_add(tally.is_acked[number].load(Ordering::SeqCst).into(), Ordering::SeqCst);
         tally.is_processed[number].store(true, Ordering::SeqCst);
         let settled = if number.is_multiple_of(REJECT_EVERY) { job.reject("wrong") } else { job.ack() };
-        acks.spawn(async move { tally.is_acked[number].fetch_or(settled.await.is_ok(), Ordering::SeqCst) });
+        acks.spawn(async move {
+            let is_again = settled.await.is_ok() && tally.is_acked[number].swap(true, Ordering::SeqCst);
+            tally.acked_again.fetch_add(is_again.into(), Ordering::SeqCst);
+        });
         while acks.try_join_next().is_some() {}
     }
 }
@@ -58,7 +62,7 @@ async fn publish(client: Client, numbers: std::ops::Range<usize>) {
 
 /// `QUEUE_TEST_MESSAGES` sets the number of messages, and `QUEUE_TEST_KILLS` that of the kills.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers_and_members_are_killed() {
+async fn each_message_is_processed_and_no_ack_is_forgotten_although_servers_and_members_are_killed() {
     let setting = |name, usual: usize| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let (count, kills) = (setting("QUEUE_TEST_MESSAGES", 15_000), setting("QUEUE_TEST_KILLS", 3));
     let mut cluster = Cluster::start(3, &Options::default()).await;
@@ -67,8 +71,8 @@ async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers
     let addresses = cluster.members.iter().map(|member| member.running().grpc.to_string());
     let client = Client::builder(Vec::from_iter(addresses)).connect().await.unwrap();
     let flags = || Vec::from_iter((0..count).map(|_| AtomicBool::new(false)));
-    let (came_after_ack, job_count) = Default::default();
-    let tally = Arc::new(Tally { is_acked: flags(), is_processed: flags(), came_after_ack, job_count });
+    let (acked_again, job_count) = Default::default();
+    let tally = Arc::new(Tally { is_acked: flags(), is_processed: flags(), acked_again, job_count });
     let member = || tokio::spawn(work(client.clone(), Arc::clone(&tally)));
     let (mut members, mut rounds) = (Vec::from_iter((0..MEMBERS).map(|_| member())), interval(KILL_EVERY));
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -96,7 +100,7 @@ async fn each_message_is_processed_and_none_comes_after_its_ack_although_servers
     println!("{count} messages, {:?} jobs, {kills} kills, {:?}", tally.job_count, began.elapsed());
 
     assert!(members.iter().all(|member| !member.is_finished()), "a member has failed");
-    assert_eq!(tally.came_after_ack.load(Ordering::SeqCst), 0);
+    assert_eq!(tally.acked_again.load(Ordering::SeqCst), 0);
     assert!(tally.is_processed.iter().all(|it| it.load(Ordering::SeqCst)));
     assert_eq!(rejected.len(), count.div_ceil(REJECT_EVERY));
     rejected.sort();

@@ -72,6 +72,8 @@ rows! {
         InternalStream { name: "__transactions", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
     /// Which messages each queue has done, and which are open.
     QUEUES = InternalStream { name: "__queues", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    /// The registry of schemas.
+    SCHEMAS = InternalStream { name: "__schemas", partitions: 1, replicas: 3, keeps: Keeps::Table, was_free: true };
 }
 
 /// The row with this name.

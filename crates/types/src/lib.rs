@@ -19,6 +19,8 @@ mod position;
 mod producer;
 mod queue_settings;
 mod rfc3339;
+mod schema;
+mod schema_settings;
 mod setting_texts;
 mod size_text;
 mod stream_settings;
@@ -60,6 +62,8 @@ pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, Partition
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
 pub use queue_settings::{InvalidQueueSetting, QueueSettings, QueueStart};
 pub use rfc3339::TimeText;
+pub use schema::{RegisteredSchema, SchemaDefinition, SchemaName, SchemaReference, SchemaType, SubjectVersion};
+pub use schema_settings::{InvalidSchemaSetting, PartSettings, SCHEMA_SUBJECT_BYTES_MAX, SchemaCheck, SchemaSettings};
 pub use setting_texts::AppliedSetting;
 pub use size_text::{InvalidSize, parse as parse_size, readable as readable_size, write as size_text};
 pub use stream_settings::{

@@ -1,0 +1,88 @@
+//! Whether one Avro schema reads all values of another, by the specification's rules of resolution.
+
+use super::{Avro, Record, Shape, Type, TypeId};
+use crate::comparison::{Comparison, Verdict};
+use crate::misfit::Misfit;
+
+#[derive(Clone, Copy)]
+struct Sides<'a> {
+    reader: &'a Avro,
+    writer: &'a Avro,
+}
+
+impl Avro {
+    pub(crate) fn reads(&self, writer: &Self) -> Verdict {
+        Comparison::run(|memory| Sides { reader: self, writer }.reads(self.root, writer.root, memory))
+    }
+}
+
+impl Sides<'_> {
+    fn reads(self, reader: TypeId, writer: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+        memory.once([reader, writer], |memory| self.compare(reader, writer, memory))
+    }
+
+    fn compare(self, reader_id: TypeId, writer_id: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+        use Shape as S;
+        let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
+        match (&reader.shape, &writer.shape) {
+            (_, S::Union(branches)) => branches.iter().try_for_each(|it| self.reads(reader_id, *it, memory)),
+            (S::Union(branches), _) => self.some_branch_reads(branches, writer_id, memory),
+            (S::Null, S::Null)
+            | (S::Boolean, S::Boolean)
+            | (S::Int, S::Int)
+            | (S::Long, S::Int | S::Long)
+            | (S::Float, S::Int | S::Long | S::Float)
+            | (S::Double, S::Int | S::Long | S::Float | S::Double)
+            | (S::Bytes | S::String, S::Bytes | S::String) => Ok(()),
+            (S::Array(own), S::Array(other)) | (S::Map(own), S::Map(other)) => self.reads(*own, *other, memory),
+            (S::Fixed(own), S::Fixed(other)) if reader.stands_for(writer) => match own == other {
+                true => Ok(()),
+                false => Err(Misfit::new(format_args!("{own} bytes cannot be read from {other} bytes"))),
+            },
+            (S::Enum(own), S::Enum(other)) if reader.stands_for(writer) => {
+                for symbol in other.names.iter().filter(|_| !own.has_default) {
+                    memory.step()?;
+                    if !own.positions.contains_key(symbol) {
+                        return Err(Misfit::new(format_args!("the enum lacks `{symbol}`, and has no default")));
+                    }
+                }
+                Ok(())
+            }
+            (S::Record(own), S::Record(other)) if reader.stands_for(writer) => self.fields_read(own, other, memory),
+            _ => Err(Misfit::new(format_args!("`{}` cannot read `{}`", reader.name, writer.name))),
+        }
+    }
+
+    fn some_branch_reads(self, branches: &[TypeId], writer_id: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+        let (writer, mut nearest) = (&self.writer.types[writer_id], None);
+        for branch in branches {
+            let Err(misfit) = self.reads(*branch, writer_id, memory) else { return Ok(()) };
+            memory.step()?;
+            if self.reader.types[*branch].stands_for(writer) {
+                nearest = Some(misfit);
+            }
+        }
+        Err(nearest.unwrap_or_else(|| Misfit::new(format_args!("the union has no branch for `{}`", writer.name))))
+    }
+
+    fn fields_read(self, reader: &Record, writer: &Record, memory: &mut Comparison) -> Result<(), Misfit> {
+        for field in &reader.fields {
+            memory.step()?;
+            let written = std::iter::once(&field.name).chain(&field.aliases).find_map(|it| writer.positions.get(it));
+            let verdict = match written {
+                Some(position) => self.reads(field.type_id, writer.fields[*position].type_id, memory),
+                None if field.default.is_some() => Ok(()),
+                None => Err(Misfit::new("it has no default")),
+            };
+            verdict.map_err(|it| it.within(&field.name))?;
+        }
+        Ok(())
+    }
+}
+
+impl Type {
+    /// Namespaces do not count, except in an alias.
+    fn stands_for(&self, writer: &Self) -> bool {
+        self.name.rsplit('.').next() == writer.name.rsplit('.').next() || self.aliases.contains(&writer.name)
+    }
+}

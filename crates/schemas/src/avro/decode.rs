@@ -1,0 +1,124 @@
+//! Writes Avro's bytes as JSON, which `encode` turns into the same value again.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::check::{blocks, boolean, bytes, choice, int, string};
+use super::{Avro, Logical, Shape, Type, TypeId};
+use crate::input::Input;
+use crate::limits::JSON_BYTES_MAX;
+use crate::misfit::Misfit;
+use crate::numbers::{Whole, out_of_range};
+use crate::row::{separate, write_json, write_name};
+
+impl Avro {
+    pub(crate) fn decode(&self, value: &[u8]) -> Result<Vec<u8>, Misfit> {
+        // This bounds the depth and the items, too.
+        self.check(value)?;
+        let mut json = Vec::with_capacity(2 * value.len());
+        self.write(self.root, &mut Input(value), &mut json)?;
+        Ok(json)
+    }
+
+    fn write(&self, id: TypeId, input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+        let Type { shape, logical, .. } = &self.types[id];
+        match shape {
+            Shape::Null => json.extend_from_slice(b"null"),
+            Shape::Boolean => write_json(&boolean(input)?, json),
+            Shape::Int => write_integer(int(input)?.into(), *logical, json),
+            Shape::Long => write_integer(input.zigzag()?, *logical, json),
+            Shape::Float => write_float(f32::from_le_bytes(input.array()?), json),
+            Shape::Double => write_float(f64::from_le_bytes(input.array()?), json),
+            Shape::Bytes => write_bytes(bytes(input)?, *logical, json)?,
+            Shape::Fixed(size) => write_bytes(input.take(*size)?, *logical, json)?,
+            Shape::String => write_json(string(input)?, json),
+            Shape::Enum(symbols) => write_json(choice(input, &symbols.names, "symbol")?, json),
+            Shape::Union(branches) => self.write_branch(branches, input, json)?,
+            Shape::Array(item) => {
+                json.push(b'[');
+                blocks(input, |input, _| {
+                    separate(json);
+                    self.write(*item, input, json)
+                })?;
+                json.push(b']');
+            }
+            Shape::Map(value) => {
+                json.push(b'{');
+                blocks(input, |input, _| {
+                    write_name(string(input)?, json);
+                    self.write(*value, input, json)
+                })?;
+                json.push(b'}');
+            }
+            Shape::Record(record) => {
+                json.push(b'{');
+                for field in &record.fields {
+                    write_name(&field.name, json);
+                    self.write(field.type_id, input, json).map_err(|it| it.within(&field.name))?;
+                }
+                json.push(b'}');
+            }
+        }
+        if json.len() > JSON_BYTES_MAX { Err(Misfit::too_much_json()) } else { Ok(()) }
+    }
+
+    /// A value that another branch could take is wrapped in the name of its own, as in `{"long":1}`.
+    fn write_branch(&self, branches: &[TypeId], input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+        let id = *choice(input, branches, "branch")?;
+        let own = &self.types[id];
+        let is_ambiguous = match own.shape {
+            Shape::Null => false,
+            Shape::Record(_) | Shape::Map(_) => {
+                branches.iter().any(|it| *it != id && !matches!(self.types[*it].shape, Shape::Null))
+            }
+            _ => branches.iter().take_while(|it| **it != id).any(|it| self.types[*it].looks_like(own)),
+        };
+        if !is_ambiguous {
+            return self.write(id, input, json);
+        }
+        json.push(b'{');
+        write_name(&own.name, json);
+        self.write(id, input, json)?;
+        json.push(b'}');
+        Ok(())
+    }
+}
+
+impl Type {
+    /// Whether both can be a number in JSON, or both a string.
+    fn looks_like(&self, other: &Self) -> bool {
+        let is_number = |it: &Self| {
+            it.logical.is_some() || matches!(it.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double)
+        };
+        let is_text = |it: &Self| {
+            it.logical.is_some() || matches!(it.shape, Shape::Bytes | Shape::Fixed(_) | Shape::String | Shape::Enum(_))
+        };
+        is_number(self) && is_number(other) || is_text(self) && is_text(other)
+    }
+}
+
+fn write_integer(number: i64, logical: Option<Logical>, json: &mut Vec<u8>) {
+    match logical {
+        Some(Logical::Time(time)) if let Some(text) = time.text(number) => write_json(&text, json),
+        _ => write_json(&number, json),
+    }
+}
+
+fn write_float<T: Copy + Into<f64> + serde::Serialize>(number: T, json: &mut Vec<u8>) {
+    match number.into() {
+        f64::INFINITY => write_json("Infinity", json),
+        f64::NEG_INFINITY => write_json("-Infinity", json),
+        wide if wide.is_nan() => write_json("NaN", json),
+        _ => write_json(&number, json),
+    }
+}
+
+fn write_bytes(bytes: &[u8], logical: Option<Logical>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    match logical {
+        Some(Logical::Decimal { scale, .. }) => {
+            json.extend_from_slice(Whole::of_bytes(bytes).ok_or_else(out_of_range)?.text(scale).as_bytes());
+        }
+        _ => write_json(&STANDARD.encode(bytes), json),
+    }
+    Ok(())
+}

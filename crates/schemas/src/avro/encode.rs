@@ -1,0 +1,208 @@
+//! Writes a row as Avro's bytes.
+
+use super::{Avro, Field, Logical, Record, Shape, Type, TypeId};
+use crate::input::{Items, write_count, write_zigzag};
+use crate::limits::JSON_BYTES_MAX;
+use crate::misfit::Misfit;
+use crate::numbers::{Whole, float, integer, out_of_range};
+use crate::row::{Cell, Member, RowRules, given_twice};
+
+struct Writer<'a> {
+    avro: &'a Avro,
+    bytes: &'a mut Vec<u8>,
+    items: Items,
+}
+
+/// Where a value comes from.
+#[derive(Clone, Copy, Default)]
+struct Source {
+    rules: RowRules,
+    /// Whether it is a default of the schema. Those have bytes as Latin-1, and no logical types.
+    is_default: bool,
+    depth: usize,
+}
+
+impl Source {
+    fn deeper(self) -> Self {
+        Self { depth: self.depth + 1, ..self }
+    }
+}
+
+impl Avro {
+    pub(crate) fn encode(&self, row: &Cell<'_>, rules: RowRules, bytes: &mut Vec<u8>) -> Result<(), Misfit> {
+        Writer { avro: self, bytes, items: Items::default() }.any(self.root, row, Source { rules, ..Source::default() })
+    }
+}
+
+impl Writer<'_> {
+    fn any(&mut self, id: TypeId, cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+        self.items.count(source.depth)?;
+        if self.bytes.len() > JSON_BYTES_MAX {
+            return Err(Misfit::new("with its defaults the value is too large"));
+        }
+        let own = &self.avro.types[id];
+        match (&own.shape, cell) {
+            (Shape::Union(branches), _) => self.union(branches, cell, source),
+            (Shape::Record(record), Cell::Object(members)) => self.record(record, members, source.deeper()),
+            (Shape::Array(item), Cell::List(cells)) => self.block(cells, |writer, index, cell| {
+                writer.any(*item, cell, source.deeper()).map_err(|it| it.within(index))
+            }),
+            (Shape::Map(value), Cell::Object(members)) => self.block(members, |writer, _, Member { name, cell }| {
+                writer.counted(name.as_bytes());
+                writer.any(*value, cell, source.deeper()).map_err(|it| it.within(name))
+            }),
+            (Shape::Record(_) | Shape::Array(_) | Shape::Map(_), _) => match source.rules.embedded(cell) {
+                Some(inner) => self.any(id, &inner, Source { rules: source.rules.of_embedded(), ..source }),
+                None => Err(cell.is_not(if matches!(own.shape, Shape::Array(_)) { "an array" } else { "an object" })),
+            },
+            _ => self.scalar(own, cell, source),
+        }
+    }
+
+    fn scalar(&mut self, own: &Type, cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+        let (rules, logical) = (source.rules, own.logical.filter(|_| !source.is_default));
+        match &own.shape {
+            Shape::Boolean => self.bytes.push(rules.flag(cell)?.into()),
+            Shape::Int => {
+                let number = i32::try_from(count_of(cell, logical, rules)?).map_err(|_| out_of_range())?;
+                write_zigzag(number.into(), self.bytes);
+            }
+            Shape::Long => write_zigzag(count_of(cell, logical, rules)?, self.bytes),
+            Shape::Float => self.bytes.extend(float::<f32>(&rules.digits(cell, false)?)?.to_le_bytes()),
+            Shape::Double => self.bytes.extend(float::<f64>(&rules.digits(cell, false)?)?.to_le_bytes()),
+            Shape::String => self.counted(cell.text()?.as_bytes()),
+            Shape::Bytes => self.counted(&bytes_of(cell, logical, source)?),
+            Shape::Fixed(size) => {
+                let bytes = bytes_of(cell, logical, source)?;
+                let missing = size.checked_sub(bytes.len() as u64).and_then(|it| u16::try_from(it).ok());
+                let missing = missing.filter(|count| *count == 0 || logical.is_some());
+                let missing = missing.ok_or_else(|| Misfit::expected(format_args!("{size} bytes"), bytes.len()))?;
+                let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
+                self.bytes.extend(std::iter::repeat_n(sign, missing.into()).chain(bytes));
+            }
+            Shape::Enum(symbols) => {
+                let position = symbols.positions.get(cell.text()?);
+                write_count(*position.ok_or_else(|| Misfit::new("the enum has no such symbol"))?, self.bytes);
+            }
+            _ if *cell == Cell::Null => {}
+            _ => return Err(cell.is_not("null")),
+        }
+        Ok(())
+    }
+
+    fn counted(&mut self, bytes: &[u8]) {
+        write_count(bytes.len(), self.bytes);
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    fn block<T>(
+        &mut self,
+        all: &[T],
+        mut write: impl FnMut(&mut Self, usize, &T) -> Result<(), Misfit>,
+    ) -> Result<(), Misfit> {
+        if !all.is_empty() {
+            write_count(all.len(), self.bytes);
+        }
+        all.iter().enumerate().try_for_each(|(index, it)| write(self, index, it))?;
+        self.bytes.push(0);
+        Ok(())
+    }
+
+    /// Takes the branch that the value is wrapped in, or else the first one that fits.
+    fn union(&mut self, branches: &[TypeId], cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+        let types = &self.avro.types;
+        let is_null = |id: &TypeId| matches!(types[*id].shape, Shape::Null);
+        let wrapped = match cell {
+            Cell::Object(members) if let [Member { name, cell }] = members.as_slice() => {
+                let position = branches.iter().position(|id| types[*id].name == *name && !is_null(id));
+                position.map(|position| (position, cell))
+            }
+            _ => None,
+        };
+        let plain = (0..branches.len()).filter(|it| is_null(&branches[*it]) == matches!(cell, Cell::Null));
+        let (mut first, mut tried_count) = (None, 0);
+        for (position, cell) in wrapped.into_iter().chain(plain.map(|position| (position, cell))) {
+            let written = self.attempt(|writer| {
+                write_count(position, writer.bytes);
+                writer.any(branches[position], cell, source)
+            });
+            let Err(misfit) = written else { return Ok(()) };
+            if self.items.are_too_many() {
+                return Err(misfit);
+            }
+            first.get_or_insert(misfit);
+            tried_count += 1;
+        }
+        Err(first.filter(|_| tried_count == 1 || wrapped.is_some()).unwrap_or_else(|| {
+            let names = Vec::from_iter(branches.iter().map(|id| types[*id].name.as_str()));
+            cell.is_not(format_args!("a value that fits {}", names.join(" or ")))
+        }))
+    }
+
+    /// Leaves no bytes if it fails.
+    fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
+        let before = self.bytes.len();
+        write(self).inspect_err(|_| self.bytes.truncate(before))
+    }
+
+    fn record(&mut self, record: &Record, members: &[Member<'_>], source: Source) -> Result<(), Misfit> {
+        let mut cells = vec![None; record.fields.len()];
+        for (index, Member { name, cell }) in members.iter().enumerate() {
+            let is_in_order = record.fields.get(index).is_some_and(|field| field.name == *name);
+            match if is_in_order { Some(index) } else { record.positions.get(&**name).copied() } {
+                Some(position) if cells[position].is_some() => return Err(given_twice(name)),
+                Some(position) => cells[position] = Some(cell),
+                None => source.rules.extra(name)?,
+            }
+        }
+        for (field, cell) in record.fields.iter().zip(cells) {
+            self.field(field, cell, source).map_err(|it| it.within(&field.name))?;
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, field: &Field, cell: Option<&Cell<'_>>, source: Source) -> Result<(), Misfit> {
+        let fits =
+            |writer: &mut Self, cell: &Cell<'_>| writer.attempt(|it| it.any(field.type_id, cell, source)).is_ok();
+        let default = |writer: &mut Self, reason: &str| {
+            let default = Cell::parse(field.default.as_deref().ok_or_else(|| Misfit::new(reason))?)?;
+            let source = Source { is_default: true, depth: source.depth, ..Source::default() };
+            let written = writer.any(field.type_id, &default, source);
+            written.map_err(|it| Misfit::new(format_args!("its default in the schema is wrong: {}", it.reason())))
+        };
+        match cell {
+            None if field.default.is_none() && fits(self, &Cell::Null) => Ok(()),
+            None => default(self, "it is missing, and has no default"),
+            Some(cell) if source.rules.is_csv && cell.is_blank() => {
+                // An empty field in quotes is an empty text, and empty columns can make a record of nulls.
+                let is_written =
+                    matches!(cell, Cell::Text(_)) && fits(self, cell) || fits(self, &Cell::Null) || fits(self, cell);
+                if is_written { Ok(()) } else { default(self, "it is empty, and has no default") }
+            }
+            Some(cell) => self.any(field.type_id, cell, source),
+        }
+    }
+}
+
+/// An integer. A time may be text, or the stored number.
+fn count_of(cell: &Cell<'_>, logical: Option<Logical>, rules: RowRules) -> Result<i64, Misfit> {
+    match (logical, cell) {
+        (Some(Logical::Time(time)), Cell::Text(text)) => text.trim_ascii().parse().or_else(|_| time.count(text)),
+        _ => integer(&rules.digits(cell, false)?),
+    }
+}
+
+fn bytes_of(cell: &Cell<'_>, logical: Option<Logical>, source: Source) -> Result<Vec<u8>, Misfit> {
+    match logical {
+        Some(Logical::Decimal { precision, scale }) => {
+            let number = Whole::scaled(&source.rules.digits(cell, true)?, scale)?;
+            let too_long = || Misfit::new(format_args!("the number has more than {precision} digits"));
+            (number.digit_count() <= precision).then(|| number.to_bytes()).ok_or_else(too_long)
+        }
+        _ if source.is_default => {
+            let bytes = cell.text()?.chars().map(u8::try_from).collect::<Result<_, _>>();
+            bytes.map_err(|_| Misfit::expected("characters up to U+00FF", "another one"))
+        }
+        _ => cell.bytes(),
+    }
+}

@@ -1,0 +1,251 @@
+//! Reads the JSON of an Avro schema, and writes it again in a fixed form. That form keeps all attributes.
+//!
+//! Like Java's parser, this takes names with any letters. Like Confluent's registry, it does not check defaults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use super::{Avro, Field, Logical, Record, Shape, Symbols, Type, TypeId};
+use crate::bundle::Import;
+use crate::limits::DEPTH_MAX;
+use crate::misfit::{InvalidSchema, Misfit};
+use crate::row::{separate, write_json, write_name};
+
+type Object = Map<String, Value>;
+
+/// Each named type holds a copy of its namespace.
+const FULL_NAME_BYTES_MAX: usize = 1024;
+
+#[derive(Default)]
+struct Parser {
+    types: Vec<Type>,
+    named: BTreeMap<String, TypeId>,
+    /// How many types the imports have.
+    imported_count: usize,
+    text: Vec<u8>,
+}
+
+/// Where a type is written.
+#[derive(Clone, Copy, Default)]
+struct Scope<'a> {
+    namespace: &'a str,
+    depth: usize,
+}
+
+impl Avro {
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let mut parser = Parser::default();
+        for Import { name, text } in imports {
+            parser.document(text).map_err(|it| InvalidSchema::new(it.under(format_args!("the reference `{name}`"))))?;
+        }
+        let root = parser.document(text).map_err(InvalidSchema::new)?;
+        Ok(Self { types: parser.types, root, text: String::from_utf8_lossy(&parser.text).into_owned() })
+    }
+}
+
+impl Parser {
+    fn document(&mut self, text: &str) -> Result<TypeId, Misfit> {
+        (self.text, self.imported_count) = (Vec::new(), self.types.len());
+        self.any(&serde_json::from_str(text).map_err(Misfit::no_json)?, Scope::default())
+    }
+
+    fn add(&mut self, shape: Shape, name: &str) -> TypeId {
+        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None });
+        self.types.len() - 1
+    }
+
+    fn any(&mut self, json: &Value, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        let scope = Scope { depth: scope.depth + 1, ..scope };
+        match json {
+            _ if scope.depth > DEPTH_MAX => Err(Misfit::too_deep()),
+            Value::String(name) => self.by_name(name, scope),
+            Value::Array(branches) => self.union(branches, scope),
+            Value::Object(object) => self.object(object, scope),
+            _ => Err(Misfit::new("a type is a name, an array or an object")),
+        }
+    }
+
+    fn by_name(&mut self, name: &str, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        let defined = self.named.get(&full_name(name, scope.namespace)).or(self.named.get(name)).copied();
+        let id = match (primitive(name), defined) {
+            (Some(shape), _) => self.add(shape, name),
+            (None, Some(id)) => id,
+            (None, None) => return Err(Misfit::new(format_args!("`{name}` is no type, and no reference has it"))),
+        };
+        let Type { name, .. } = &self.types[id];
+        let (namespace, short) = name.rsplit_once('.').unwrap_or(("", name));
+        write_json(if namespace == scope.namespace { short } else { name }, &mut self.text);
+        Ok(id)
+    }
+
+    fn union(&mut self, branches: &[Value], scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
+        self.text.push(b'[');
+        for branch in branches {
+            separate(&mut self.text);
+            let id = self.any(branch, scope)?;
+            let Type { shape, name, .. } = &self.types[id];
+            if matches!(shape, Shape::Union(_)) || !names.insert(name.clone()) {
+                return Err(Misfit::new(format_args!("a union has another `{name}`")));
+            }
+            ids.push(id);
+        }
+        self.text.push(b']');
+        Ok(self.add(Shape::Union(ids), "union"))
+    }
+
+    fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        let word = text(object, "type")?;
+        let is_complex = matches!(word, "record" | "error" | "enum" | "fixed" | "array" | "map");
+        if !is_complex && (object.len() == 1 || primitive(word).is_none()) {
+            return self.by_name(word, scope);
+        }
+        self.text.push(b'{');
+        self.member("type", word);
+        let (id, written): (_, &[_]) = match (word, primitive(word)) {
+            (_, Some(shape)) => (self.add(shape, word), &["type"]),
+            ("array", _) => {
+                let items = self.inner(object, "items", scope)?;
+                (self.add(Shape::Array(items), word), &["type", "items"])
+            }
+            ("map", _) => {
+                let values = self.inner(object, "values", scope)?;
+                (self.add(Shape::Map(values), word), &["type", "values"])
+            }
+            _ => (self.named_type(word, object, scope)?, &["type", "name", "namespace", "doc", "fields"]),
+        };
+        self.types[id].logical = Logical::of(object, &self.types[id].shape);
+        self.finish_object(object, written);
+        Ok(id)
+    }
+
+    fn inner(&mut self, object: &Object, member: &str, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        write_name(member, &mut self.text);
+        self.any(required(object, member)?, scope)
+    }
+
+    fn named_type(&mut self, word: &str, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+        let given = object.get("namespace").and_then(Value::as_str).unwrap_or(scope.namespace);
+        let name = full_name(text(object, "name")?, given);
+        let (namespace, short) = name.rsplit_once('.').unwrap_or(("", &name));
+        check_name(short)?;
+        if name.len() > FULL_NAME_BYTES_MAX {
+            return Err(Misfit::new(format_args!("a full name has more than {FULL_NAME_BYTES_MAX} bytes")));
+        }
+        // Two references may both define a type that they share.
+        if primitive(&name).is_some() || self.named.get(&name).is_some_and(|id| *id >= self.imported_count) {
+            return Err(Misfit::new(format_args!("the type `{name}` is defined twice")));
+        }
+        // A record's fields may name the record, so it has its place first.
+        let id = self.add(Shape::Record(Record::default()), &name);
+        self.named.insert(name.clone(), id);
+        self.types[id].aliases = texts(object, "aliases")?.iter().map(|it| full_name(it, namespace)).collect();
+        self.member("name", short);
+        if namespace != scope.namespace {
+            self.member("namespace", namespace);
+        }
+        object.get("doc").filter(|doc| !doc.is_null()).inspect(|doc| self.member("doc", doc));
+        self.types[id].shape = match word {
+            "enum" => Shape::Enum(symbols(object)?),
+            "fixed" => Shape::Fixed(required(object, "size")?.as_u64().ok_or_else(|| wrong("size", "a number"))?),
+            _ => Shape::Record(self.record(object, Scope { namespace, ..scope })?),
+        };
+        Ok(id)
+    }
+
+    fn record(&mut self, object: &Object, scope: Scope<'_>) -> Result<Record, Misfit> {
+        let mut fields = Vec::new();
+        write_name("fields", &mut self.text);
+        self.text.push(b'[');
+        for field in required(object, "fields")?.as_array().ok_or_else(|| wrong("fields", "an array"))? {
+            let object = field.as_object().ok_or_else(|| wrong("fields", "an array of objects"))?;
+            let name = text(object, "name")?;
+            check_name(name)?;
+            separate(&mut self.text);
+            self.text.push(b'{');
+            self.member("name", name);
+            let type_id = self.inner(object, "type", scope).map_err(|it| it.within(name))?;
+            self.finish_object(object, &["name", "type"]);
+            let (aliases, default) = (texts(object, "aliases")?, object.get("default").map(Value::to_string));
+            fields.push(Field { name: name.to_owned(), aliases, type_id, default });
+        }
+        self.text.push(b']');
+        Ok(Record { positions: positions(fields.iter().map(|it| &it.name))?, fields })
+    }
+
+    fn member(&mut self, name: &str, value: &(impl serde::Serialize + ?Sized)) {
+        write_name(name, &mut self.text);
+        write_json(value, &mut self.text);
+    }
+
+    /// Writes the other members, by name.
+    fn finish_object(&mut self, object: &Object, written: &[&str]) {
+        object.iter().filter(|(name, _)| !written.contains(&name.as_str())).for_each(|it| self.member(it.0, it.1));
+        self.text.push(b'}');
+    }
+}
+
+fn primitive(name: &str) -> Option<Shape> {
+    Some(match name {
+        "null" => Shape::Null,
+        "boolean" => Shape::Boolean,
+        "int" => Shape::Int,
+        "long" => Shape::Long,
+        "float" => Shape::Float,
+        "double" => Shape::Double,
+        "bytes" => Shape::Bytes,
+        "string" => Shape::String,
+        _ => return None,
+    })
+}
+
+fn symbols(object: &Object) -> Result<Symbols, Misfit> {
+    required(object, "symbols")?;
+    let names = texts(object, "symbols")?;
+    names.iter().try_for_each(|name| check_name(name))?;
+    let (positions, default) = (positions(names.iter())?, object.get("default").and_then(Value::as_str));
+    if default.is_some_and(|default| !positions.contains_key(default)) {
+        return Err(wrong("default", "one of the symbols"));
+    }
+    Ok(Symbols { names, positions, has_default: default.is_some() })
+}
+
+fn positions<'a>(names: impl Iterator<Item = &'a String>) -> Result<BTreeMap<String, usize>, Misfit> {
+    let mut positions = BTreeMap::new();
+    for (position, name) in names.enumerate() {
+        if positions.insert(name.clone(), position).is_some() {
+            return Err(Misfit::new(format_args!("the name `{name}` is there twice")));
+        }
+    }
+    Ok(positions)
+}
+
+fn full_name(name: &str, namespace: &str) -> String {
+    let is_full = name.contains('.') || namespace.is_empty();
+    if is_full { name.trim_start_matches('.').to_owned() } else { format!("{namespace}.{name}") }
+}
+
+fn check_name(name: &str) -> Result<(), Misfit> {
+    let is_valid = name.starts_with(|it: char| it.is_alphabetic() || it == '_')
+        && name.chars().all(|it| it.is_alphanumeric() || it == '_');
+    let invalid = || Misfit::new(format_args!("`{name}` is no name: it takes letters, `_`, and later also digits"));
+    is_valid.then_some(()).ok_or_else(invalid)
+}
+
+fn required<'a>(object: &'a Object, member: &str) -> Result<&'a Value, Misfit> {
+    object.get(member).ok_or_else(|| Misfit::new(format_args!("`{member}` is missing")))
+}
+
+fn text<'a>(object: &'a Object, member: &str) -> Result<&'a str, Misfit> {
+    required(object, member)?.as_str().ok_or_else(|| wrong(member, "a string"))
+}
+
+fn texts(object: &Object, member: &str) -> Result<Vec<String>, Misfit> {
+    let Some(list) = object.get(member) else { return Ok(Vec::new()) };
+    serde::Deserialize::deserialize(list).map_err(|_| wrong(member, "an array of strings"))
+}
+
+fn wrong(member: &str, wanted: &str) -> Misfit {
+    Misfit::new(format_args!("`{member}` must be {wanted}"))
+}

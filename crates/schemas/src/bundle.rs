@@ -1,0 +1,112 @@
+//! A schema with all schemas that it refers to. The caller fetches them, so a reference never opens a file or a URL.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use liftbridge_types::{SchemaDefinition, SubjectVersion};
+
+use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_DEPTH_MAX, BUNDLE_SCHEMAS_MAX, TEXT_BYTES_MAX};
+use crate::misfit::InvalidSchema;
+
+/// A schema, while its references are gathered.
+#[derive(Clone, Debug)]
+pub struct Bundle {
+    own: SchemaDefinition,
+    found: BTreeMap<SubjectVersion, SchemaDefinition>,
+    missing: BTreeSet<SubjectVersion>,
+    bytes: usize,
+}
+
+/// A schema under the name that another one has for it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Import<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) text: &'a str,
+}
+
+impl Bundle {
+    /// Has none of the references yet.
+    pub fn new(own: SchemaDefinition) -> Self {
+        let missing = own.references.iter().map(|it| it.target.clone()).collect();
+        Self { bytes: bytes_of(&own), own, found: BTreeMap::new(), missing }
+    }
+
+    /// The next schema to [add](Self::add).
+    pub fn missing(&self) -> Option<SubjectVersion> {
+        self.missing.first().cloned()
+    }
+
+    /// Adds a schema that was missing. `None` = the registry does not have it.
+    ///
+    /// # Errors
+    /// When it does not exist, has another language, or exceeds a limit.
+    pub fn add(&mut self, target: SubjectVersion, found: Option<SchemaDefinition>) -> Result<(), InvalidSchema> {
+        let found = found.ok_or_else(|| InvalidSchema::new(format_args!("the reference {target} does not exist")))?;
+        if found.schema_type != self.own.schema_type {
+            return Err(InvalidSchema::new(format_args!("the reference {target} is {}", found.schema_type.name())));
+        }
+        let targets = found.references.iter().map(|it| &it.target);
+        self.missing.extend(targets.filter(|it| !self.found.contains_key(it)).cloned());
+        self.missing.remove(&target);
+        self.bytes += bytes_of(&found);
+        self.found.insert(target, found);
+        if self.bytes > BUNDLE_BYTES_MAX || self.found.len() + self.missing.len() > BUNDLE_SCHEMAS_MAX {
+            return Err(InvalidSchema::new(format_args!(
+                "with its references it has more than {BUNDLE_BYTES_MAX} bytes or {BUNDLE_SCHEMAS_MAX} schemas"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The schema itself.
+    pub fn own(&self) -> &SchemaDefinition {
+        &self.own
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Each import comes after those that it uses. Of several with one name, the first one counts.
+    pub(crate) fn imports(&self) -> Result<Vec<Import<'_>>, InvalidSchema> {
+        check_size(&self.own)?;
+        let mut imports = Vec::new();
+        self.gather(&self.own, 0, &mut BTreeSet::new(), &mut imports)?;
+        Ok(imports)
+    }
+
+    fn gather<'a>(
+        &'a self,
+        of: &'a SchemaDefinition,
+        depth: usize,
+        done: &mut BTreeSet<&'a str>,
+        imports: &mut Vec<Import<'a>>,
+    ) -> Result<(), InvalidSchema> {
+        if depth > BUNDLE_DEPTH_MAX {
+            let reason = format!("its references form a circle, or are more than {BUNDLE_DEPTH_MAX} deep");
+            return Err(InvalidSchema::new(reason));
+        }
+        for reference in &of.references {
+            if done.contains(reference.name.as_str()) {
+                continue;
+            }
+            let missing = || InvalidSchema::new(format_args!("the reference {} is missing", reference.target));
+            let found = self.found.get(&reference.target).ok_or_else(missing)?;
+            self.gather(found, depth + 1, done, imports)?;
+            if done.insert(&reference.name) {
+                imports.push(Import { name: &reference.name, text: &found.text });
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn check_size(definition: &SchemaDefinition) -> Result<(), InvalidSchema> {
+    let too_large = || InvalidSchema::new(format_args!("it has more than {TEXT_BYTES_MAX} bytes"));
+    (bytes_of(definition) <= TEXT_BYTES_MAX).then_some(()).ok_or_else(too_large)
+}
+
+fn bytes_of(SchemaDefinition { text, references, metadata, rule_set, .. }: &SchemaDefinition) -> usize {
+    const REFERENCE_BYTES: usize = 48;
+    let references = references.iter().map(|it| REFERENCE_BYTES + it.name.len() + it.target.subject.len());
+    text.len() + metadata.len() + rule_set.len() + references.sum::<usize>()
+}

@@ -1,0 +1,73 @@
+//! The memory and the bounds of a comparison of two schemas whose types can refer to themselves.
+//!
+//! A pair of types counts as compatible while it is being compared. A failure is final, but a success may rest on a
+//! pair that fails later. So the comparison is repeated until it finds no new failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::limits::{COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX};
+use crate::misfit::{InvalidSchema, Misfit};
+
+/// Whether one schema reads another. The outer error means that the comparison has no result.
+pub(crate) type Verdict = Result<Result<(), Misfit>, InvalidSchema>;
+
+/// Numbers that stand for a reader's type and a writer's type.
+pub(crate) type Pair = [usize; 2];
+
+#[derive(Debug, Default)]
+pub(crate) struct Comparison {
+    failed: BTreeMap<Pair, Misfit>,
+    assumed: BTreeSet<Pair>,
+    step_count: u32,
+    depth: usize,
+}
+
+impl Comparison {
+    pub(crate) fn run(compare: impl Fn(&mut Self) -> Result<(), Misfit>) -> Verdict {
+        let mut comparison = Self::default();
+        loop {
+            let failed_before = comparison.failed.len();
+            let verdict = compare(&mut comparison);
+            if comparison.step_count > COMPARISON_STEPS_MAX {
+                return Err(InvalidSchema::new("it is too complex to compare: split it, or set the level `NONE`"));
+            }
+            if verdict.is_err() || comparison.failed.len() == failed_before {
+                return Ok(verdict);
+            }
+            comparison.assumed.clear();
+        }
+    }
+
+    /// Compares a pair, unless its verdict is known.
+    pub(crate) fn once(
+        &mut self,
+        pair: Pair,
+        compare: impl FnOnce(&mut Self) -> Result<(), Misfit>,
+    ) -> Result<(), Misfit> {
+        self.step()?;
+        if let Some(misfit) = self.failed.get(&pair) {
+            return Err(misfit.clone());
+        }
+        if !self.assumed.insert(pair) {
+            return Ok(());
+        }
+        self.deeper(compare).inspect_err(|misfit| drop(self.failed.insert(pair, misfit.clone())))
+    }
+
+    pub(crate) fn deeper(&mut self, compare: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
+        if self.depth == COMPARISON_DEPTH_MAX {
+            self.step_count = COMPARISON_STEPS_MAX;
+        }
+        self.step()?;
+        self.depth += 1;
+        let verdict = compare(self);
+        self.depth -= 1;
+        verdict
+    }
+
+    /// Counts some work. Once this fails, every later step fails too.
+    pub(crate) fn step(&mut self) -> Result<(), Misfit> {
+        self.step_count = self.step_count.saturating_add(1);
+        if self.step_count > COMPARISON_STEPS_MAX { Err(Misfit::new("too complex")) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,87 @@
+//! JSON Schemas. `jsonschema` validates values. `format` is only a note, as the specification has it.
+
+mod compatibility;
+mod documents;
+mod encode;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use self::documents::Documents;
+use crate::bundle::Import;
+use crate::misfit::{InvalidSchema, Misfit};
+use crate::row::Cell;
+use crate::schema::Forms;
+
+/// The bounds of one pattern. The engine without backtracking has no look-ahead, which schemas use.
+const BACKTRACK_STEPS_MAX: usize = 100_000;
+const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct JsonSchema {
+    documents: Documents,
+    validator: Validator,
+}
+
+impl JsonSchema {
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let documents = Documents::parse(text, imports)?;
+        let root = documents.root().value;
+        let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACK_STEPS_MAX).size_limit(PATTERN_BYTES_MAX);
+        let options = jsonschema::options().should_validate_formats(false).with_pattern_options(patterns);
+        // Confluent's registry has the same default.
+        let options = if root.get("$schema").is_none() { options.with_draft(Draft::Draft7) } else { options };
+        let built = options.with_retriever(documents.clone()).build(root);
+        let validator = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
+        Ok(Self { documents, validator })
+    }
+
+    pub(crate) fn forms(&self, text: &str) -> Forms {
+        let mut canonical = Vec::new();
+        Cell::parse(text).iter().for_each(|cell| cell.write(&mut canonical));
+        let canonical = String::from_utf8_lossy(&canonical).into_owned();
+        Forms { stored: text.to_owned(), canonical, normalized: self.documents.root().value.to_string() }
+    }
+
+    pub(crate) fn title(&self) -> &str {
+        self.documents.root().value["title"].as_str().unwrap_or_default()
+    }
+
+    pub(crate) fn check(&self, value: &[u8]) -> Result<(), Misfit> {
+        let value: Value = serde_json::from_slice(value).map_err(Misfit::no_json)?;
+        if self.validator.is_valid(&value) {
+            return Ok(());
+        }
+        Err(self.validator.validate(&value).err().map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
+    }
+
+    /// The value as it is, on one line.
+    pub(crate) fn decode(value: &[u8]) -> Result<Vec<u8>, Misfit> {
+        serde_json::from_slice::<IgnoredAny>(value).map_err(Misfit::no_json)?;
+        // In valid JSON, a line break can only be a blank between tokens.
+        Ok(value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect())
+    }
+}
+
+fn misfit(error: &ValidationError<'_>) -> Misfit {
+    let misfit = match error.kind() {
+        ValidationErrorKind::Required { property: Value::String(name) } => {
+            Misfit::new("it is required, and missing").within(name)
+        }
+        ValidationErrorKind::AdditionalProperties { unexpected } if let Some(name) = unexpected.first() => {
+            Misfit::new("the schema has no such field").within(name)
+        }
+        _ => Misfit::new(error.masked_with("the value")),
+    };
+    at_its_field(misfit, error)
+}
+
+fn at_its_field(misfit: Misfit, error: &ValidationError<'_>) -> Misfit {
+    let names = error.instance_path().as_str().rsplit('/').filter(|name| !name.is_empty());
+    names.fold(misfit, |misfit, name| misfit.within(name.replace("~1", "/").replace("~0", "~")))
+}

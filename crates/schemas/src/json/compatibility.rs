@@ -1,0 +1,278 @@
+//! Whether one JSON Schema takes all values of another. Each keyword of the reader must follow from the writer.
+//!
+//! As in Confluent's registry, `oneOf` counts as `anyOf`, and a property with a default may become required.
+
+use serde_json::Value;
+
+use super::JsonSchema;
+use super::documents::Node;
+use super::types::{Types, values_of};
+use crate::comparison::{Comparison, Verdict};
+use crate::misfit::Misfit;
+
+/// The keywords that restrict values, and that may not change because their effect is not compared. Words that are no
+/// keywords have no effect on values.
+const FIXED: [&str; 17] = [
+    "not",
+    "if",
+    "then",
+    "else",
+    "contains",
+    "minContains",
+    "maxContains",
+    "patternProperties",
+    "propertyNames",
+    "dependencies",
+    "dependentRequired",
+    "dependentSchemas",
+    "unevaluatedItems",
+    "unevaluatedProperties",
+    "$dynamicRef",
+    "$recursiveRef",
+    "pattern",
+];
+/// The schema that takes every value.
+static ANYTHING: Value = Value::Bool(true);
+
+/// The values of one branch of the writer: they fit all parts, and have one of the types.
+#[derive(Clone)]
+struct Written<'a> {
+    parts: Vec<Node<'a>>,
+    types: Types,
+}
+
+/// Whether a reader may add properties to an open object.
+#[derive(Clone, Copy)]
+struct Rules {
+    is_lenient: bool,
+}
+
+impl JsonSchema {
+    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
+        Comparison::run(|memory| Rules { is_lenient }.reads(self.documents.root(), writer.documents.root(), memory))
+    }
+}
+
+impl<'a> Written<'a> {
+    fn all(&self, keyword: &'a str) -> impl Iterator<Item = Node<'a>> {
+        self.parts.iter().filter_map(move |part| part.get(keyword))
+    }
+
+    /// The schema of the properties that it does not name.
+    fn additional(&self) -> Node<'a> {
+        self.all("additionalProperties").next().unwrap_or(self.parts[0].within(&ANYTHING))
+    }
+}
+
+impl Rules {
+    fn reads(self, reader: Node<'_>, writer: Node<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+        let whole = |memory: &mut _| self.reads_branches(reader, writer.parts(), 0, memory);
+        memory.once([reader.address(), writer.address()], whole)
+    }
+
+    /// Takes the writer's choices apart, from the part `first` on.
+    fn reads_branches(
+        self,
+        reader: Node<'_>,
+        parts: Vec<Node<'_>>,
+        first: usize,
+        memory: &mut Comparison,
+    ) -> Result<(), Misfit> {
+        parts.iter().try_for_each(|_| memory.step())?;
+        let choice = (first..parts.len()).find_map(|at| Some((at, parts[at].get("anyOf").or(parts[at].get("oneOf"))?)));
+        let Some((at, branches)) = choice else {
+            return self.reads_branch(reader, &Written { types: Types::of(&parts), parts }, memory);
+        };
+        branches.each().try_for_each(|branch| {
+            memory
+                .deeper(|memory| self.reads_branches(reader, [parts.clone(), branch.parts()].concat(), at + 1, memory))
+        })
+    }
+
+    fn reads_branch(self, reader: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+        for part in reader.parts().into_iter().filter(|_| written.types != Types::NONE) {
+            if *part.value == false {
+                return Err(Misfit::new("it is not allowed any more"));
+            }
+            for (keyword, own) in part.members() {
+                written.parts.iter().try_for_each(|_| memory.step())?;
+                if written.types.meets(concerned_by(keyword)) {
+                    self.follows(part, keyword, own, written, memory)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the written values fit one keyword of `part`, which has the value `own`.
+    fn follows(
+        self,
+        part: Node<'_>,
+        keyword: &str,
+        own: Node<'_>,
+        written: &Written<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Misfit> {
+        let number = own.value.as_f64();
+        let numbers = || written.all(keyword).filter_map(|it| it.value.as_f64());
+        let holds = match keyword {
+            "type" => match written.types.each().find(|(_, it)| Types::named(own).and(*it) != *it) {
+                Some((name, _)) => return Err(Misfit::new(format_args!("the type `{name}` is not allowed any more"))),
+                None => true,
+            },
+            "enum" | "const" => {
+                let allowed =
+                    std::collections::BTreeSet::from_iter(values_of(part).into_iter().flatten().map(Value::to_string));
+                allowed.iter().try_for_each(|_| memory.step())?;
+                let mut lists = written.parts.iter().filter_map(|it| values_of(*it));
+                lists.any(|values| values.iter().all(|it| allowed.contains(&it.to_string())))
+            }
+            "maxLength" | "maxItems" | "maxProperties" => numbers().any(|it| Some(it) <= number),
+            "minLength" | "minItems" | "minProperties" => numbers().chain([0.0]).any(|it| Some(it) >= number),
+            "maximum" | "exclusiveMaximum" => has_bound(part, written, ["maximum", "exclusiveMaximum"], 1.0),
+            "minimum" | "exclusiveMinimum" => has_bound(part, written, ["minimum", "exclusiveMinimum"], -1.0),
+            "multipleOf" => numbers().any(|it| number.is_some_and(|number| (it / number).fract() == 0.0)),
+            "uniqueItems" => *own.value == false || written.all(keyword).any(|it| *it.value == true),
+            "required" => return requires_no_more(part, own, written, memory),
+            "properties" => return self.properties_follow(own, written, memory),
+            "additionalProperties" => return self.others_follow(part, own, written, memory),
+            "items" | "prefixItems" => return self.items_follow(part, written, memory),
+            "anyOf" | "oneOf" => return self.some_branch_follows(own, written, memory),
+            "$ref" => part.target().is_some(),
+            _ if FIXED.contains(&keyword) => written.all(keyword).any(|other| self.are_same(own, other, memory)),
+            _ => true,
+        };
+        holds.then_some(()).ok_or_else(|| Misfit::new(format_args!("`{keyword}` is new, narrower or changed")))
+    }
+
+    fn properties_follow(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+        for (name, reader) in own.members() {
+            let named = written.all("properties").find_map(|properties| properties.get(name));
+            let writer = named.unwrap_or_else(|| written.additional());
+            let is_added_to_open = named.is_none() && *writer.value == true;
+            match self.reads(reader, writer, memory) {
+                Err(_) if is_added_to_open && self.is_lenient => {}
+                Err(_) if is_added_to_open => {
+                    let reason = "it is added to an open object, so older values may have it with any type. Set \
+                                  `additionalProperties: false` from the first version on, or the policy `LENIENT`";
+                    return Err(Misfit::new(reason).within(name));
+                }
+                verdict => verdict.map_err(|it| it.within(name))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the properties that `part` does not name fit `own`.
+    fn others_follow(
+        self,
+        part: Node<'_>,
+        own: Node<'_>,
+        written: &Written<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Misfit> {
+        for keyword in ["properties", "patternProperties"] {
+            for (name, writer) in written.all(keyword).flat_map(Node::members) {
+                memory.step()?;
+                if part.value[keyword].get(name).is_none() {
+                    self.reads(own, writer, memory).map_err(|it| it.within(name))?;
+                }
+            }
+        }
+        let others = self.reads(own, written.additional(), memory);
+        others.map_err(|_| Misfit::new("`additionalProperties` is new or narrower"))
+    }
+
+    fn items_follow(self, part: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+        let writer = written.parts.iter().find(|it| it.get("items").or(it.get("prefixItems")).is_some());
+        let writer = writer.copied().unwrap_or(written.parts[0]);
+        let count = |it: Node<'_>| tuple_of(it).map_or(0, Vec::len);
+        (0..=count(part).max(count(writer)))
+            .try_for_each(|at| self.reads(item_at(part, at), item_at(writer, at), memory))
+    }
+
+    fn some_branch_follows(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+        for (name, types) in written.types.each() {
+            let of_type = Written { types, ..written.clone() };
+            let mut verdict = Err(Misfit::new(format_args!("no branch takes the type `{name}`")));
+            for branch in own.each() {
+                memory.step()?;
+                if verdict.is_err() && Types::of(&branch.parts()).meets(types) {
+                    verdict = memory.deeper(|memory| self.reads_branch(branch, &of_type, memory));
+                }
+            }
+            verdict?;
+        }
+        Ok(())
+    }
+
+    /// Whether two values are equal, and their references mean equal things.
+    fn are_same(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
+        let targets_agree = match (own.target(), other.target()) {
+            (Some(own), Some(other)) => self.reads(own, other, memory).and(self.reads(other, own, memory)).is_ok(),
+            (own, other) => own.is_none() && other.is_none(),
+        };
+        memory.step().is_ok()
+            && targets_agree
+            && match (own.value, other.value) {
+                (Value::Object(one), Value::Object(two)) if one.keys().eq(two.keys()) => {
+                    own.members().zip(other.members()).all(|(own, other)| self.are_same(own.1, other.1, memory))
+                }
+                (Value::Array(one), Value::Array(two)) if one.len() == two.len() => {
+                    own.each().zip(other.each()).all(|(own, other)| self.are_same(own, other, memory))
+                }
+                (one, two) => one == two,
+            }
+    }
+}
+
+/// The types of the values that a keyword can refuse.
+fn concerned_by(keyword: &str) -> Types {
+    match keyword {
+        "maxLength" | "minLength" | "pattern" => Types::STRING,
+        "maximum" | "minimum" | "exclusiveMaximum" | "exclusiveMinimum" | "multipleOf" => Types::NUMBER,
+        "items" | "contains" => Types::ARRAY,
+        "properties" | "required" => Types::OBJECT,
+        _ if keyword.ends_with("Items") => Types::ARRAY,
+        _ if keyword.ends_with("Properties") => Types::OBJECT,
+        _ => Types::ALL,
+    }
+}
+
+/// Whether the written numbers stay within an upper bound of `part`, or with `sign` -1 within a lower one.
+fn has_bound(part: Node<'_>, written: &Written<'_>, [inclusive, exclusive]: [&str; 2], sign: f64) -> bool {
+    // Each is a number, and whether it is allowed itself. In draft 4 the exclusive keyword is a flag.
+    let bounds = |node: &Node<'_>| {
+        let (inclusive, exclusive) = (&node.value[inclusive], &node.value[exclusive]);
+        let with = inclusive.as_f64().map(|bound| (sign * bound, *exclusive != true));
+        with.into_iter().chain(exclusive.as_f64().map(|bound| (sign * bound, false)))
+    };
+    bounds(&part).all(|own| written.parts.iter().flat_map(bounds).any(|other| other <= own))
+}
+
+fn requires_no_more(
+    part: Node<'_>,
+    own: Node<'_>,
+    written: &Written<'_>,
+    memory: &mut Comparison,
+) -> Result<(), Misfit> {
+    let names = written.all("required").flat_map(Node::each).filter_map(|name| name.value.as_str());
+    let required = std::collections::BTreeSet::from_iter(names);
+    for name in own.each().filter_map(|name| name.value.as_str()) {
+        memory.step()?;
+        if !required.contains(name) && part.value["properties"][name].get("default").is_none() {
+            return Err(Misfit::new("it is required now, and has no default").within(name));
+        }
+    }
+    Ok(())
+}
+
+/// The schemas of the first items, in the words of any draft.
+fn tuple_of(array: Node<'_>) -> Option<&Vec<Value>> {
+    array.value["prefixItems"].as_array().or(array.value["items"].as_array())
+}
+
+fn item_at(array: Node<'_>, position: usize) -> Node<'_> {
+    let rest = array.value.get(if array.value["items"].is_array() { "additionalItems" } else { "items" });
+    array.within(tuple_of(array).and_then(|tuple| tuple.get(position)).or(rest).unwrap_or(&ANYTHING))
+}

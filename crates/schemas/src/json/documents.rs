@@ -1,0 +1,169 @@
+//! A JSON Schema with its references, and the way from a `$ref` to its target.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::Arc;
+
+use jsonschema::{Retrieve, Uri};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+
+use crate::bundle::Import;
+use crate::limits::DEPTH_MAX;
+use crate::misfit::{InvalidSchema, Misfit};
+
+/// The most subschemas that apply to one value through `$ref`, `allOf` and their like.
+const APPLIED_MAX: usize = 100_000;
+/// The keywords with subschemas for the value itself, not for its parts.
+const IN_PLACE: [&str; 7] = ["allOf", "anyOf", "oneOf", "not", "if", "then", "else"];
+
+/// The first one is the schema itself.
+#[derive(Clone, Debug)]
+pub(super) struct Documents(Arc<[Document]>);
+
+#[derive(Debug)]
+struct Document {
+    name: String,
+    value: Value,
+    /// JSON pointers, by `$id` and by `#` with an anchor.
+    named: BTreeMap<String, String>,
+}
+
+/// A schema within a document.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Node<'a> {
+    documents: &'a Documents,
+    document: &'a Document,
+    pub(super) value: &'a Value,
+}
+
+impl Documents {
+    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let parse = |Import { name, text }| {
+            let (value, mut named) = (serde_json::from_str(text).map_err(Misfit::no_json)?, BTreeMap::new());
+            find_names(&value, &mut Vec::new(), &mut named)?;
+            Ok::<_, Misfit>(Document { name: name.trim_start_matches("./").to_owned(), value, named })
+        };
+        let all = std::iter::once(Import { name: "", text }).chain(imports.iter().copied());
+        let documents = Self(all.map(parse).collect::<Result<_, _>>().map_err(InvalidSchema::new)?);
+        let mut counts = BTreeMap::new();
+        for document in documents.0.iter() {
+            Node { documents: &documents, document, value: &document.value }.check_all_applied(&mut counts)?;
+        }
+        Ok(documents)
+    }
+
+    pub(super) fn root(&self) -> Node<'_> {
+        Node { documents: self, document: &self.0[0], value: &self.0[0].value }
+    }
+
+    /// The reference that an address means. One of the two may be relative.
+    fn at(&self, address: &str) -> Option<&Document> {
+        let address = address.trim_start_matches("./");
+        let ends_with = |long: &str, short: &str| long.strip_suffix(short).is_some_and(|it| it.ends_with('/'));
+        let imports = || self.0[1..].iter();
+        let exact = imports().find(|it| it.name == address || it.named.contains_key(address));
+        let near = imports().filter(|it| ends_with(address, &it.name) || ends_with(&it.name, address));
+        exact.or_else(|| near.max_by_key(|it| it.name.len()))
+    }
+}
+
+impl Retrieve for Documents {
+    fn retrieve(&self, address: &Uri<String>) -> Result<Value, Box<dyn Error + Send + Sync>> {
+        let found = self.at(address.as_str()).map(|document| document.value.clone());
+        found.ok_or_else(|| "no reference has this name: register the schema, and name it as a reference".into())
+    }
+}
+
+impl<'a> Node<'a> {
+    pub(super) fn within(self, value: &'a Value) -> Self {
+        Self { value, ..self }
+    }
+
+    pub(super) fn get(self, keyword: &str) -> Option<Self> {
+        self.value.get(keyword).map(|value| self.within(value))
+    }
+
+    /// The items of an array, or the value itself.
+    pub(super) fn each(self) -> impl Iterator<Item = Self> + Clone {
+        let values = self.value.as_array().map_or(std::slice::from_ref(self.value), Vec::as_slice);
+        values.iter().map(move |value| self.within(value))
+    }
+
+    pub(super) fn members(self) -> impl Iterator<Item = (&'a str, Self)> {
+        self.value.as_object().into_iter().flatten().map(move |(name, value)| (name.as_str(), self.within(value)))
+    }
+
+    /// Stands for it in a table.
+    pub(super) fn address(self) -> usize {
+        std::ptr::from_ref(self.value).addr()
+    }
+
+    /// What its `$ref` means, if that can be found.
+    pub(super) fn target(self) -> Option<Self> {
+        let reference = self.value.get("$ref")?.as_str()?;
+        let (address, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let is_own = address.is_empty() || self.document.named.contains_key(address);
+        let document = if is_own { self.document } else { self.documents.at(address)? };
+        let start = document.named.get(address).map_or("", String::as_str);
+        let pointer = match percent_decode_str(fragment).decode_utf8().ok()? {
+            path if path.is_empty() || path.starts_with('/') => format!("{start}{path}"),
+            anchor => document.named.get(&format!("#{anchor}"))?.clone(),
+        };
+        Some(Self { document, value: document.value.pointer(&pointer)?, ..self })
+    }
+
+    /// Itself, and the schemas that its values must fit too, by `$ref` and `allOf`.
+    pub(super) fn parts(self) -> Vec<Self> {
+        let (mut parts, mut next) = (vec![self], 0);
+        while let Some(part) = parts.get(next).copied() {
+            parts.extend(part.target().into_iter().chain(part.get("allOf").into_iter().flat_map(Self::each)));
+            next += 1;
+        }
+        parts
+    }
+
+    /// Refuses a schema whose check of one value would not end, or would take too long.
+    fn check_all_applied(self, counts: &mut BTreeMap<usize, usize>) -> Result<(), InvalidSchema> {
+        if self.applied_count(0, counts).is_none_or(|count| count > APPLIED_MAX) {
+            return Err(InvalidSchema::new("a `$ref` leads back to itself, or through too many other schemas"));
+        }
+        let items = self.value.as_array().into_iter().flatten().map(|item| self.within(item));
+        self.members().map(|(_, node)| node).chain(items).try_for_each(|node| node.check_all_applied(counts))
+    }
+
+    fn applied_count(self, depth: usize, counts: &mut BTreeMap<usize, usize>) -> Option<usize> {
+        let applied = IN_PLACE.iter().filter_map(|keyword| self.get(keyword)).flat_map(Self::each);
+        let mut applied = self.target().into_iter().chain(applied).peekable();
+        if applied.peek().is_none() {
+            return Some(1);
+        }
+        if let Some(count) = counts.get(&self.address()) {
+            return Some(*count);
+        }
+        let deeper = Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?;
+        let count = applied.try_fold(1_usize, |sum, it| sum.checked_add(it.applied_count(deeper, counts)?))?;
+        counts.insert(self.address(), count);
+        Some(count)
+    }
+}
+
+fn find_names(value: &Value, path: &mut Vec<String>, named: &mut BTreeMap<String, String>) -> Result<(), Misfit> {
+    if path.len() > DEPTH_MAX {
+        return Err(Misfit::too_deep());
+    }
+    let text = |keyword: &str| value.get(keyword).and_then(Value::as_str);
+    let id = text("$id").or(text("id")).map(|id| id.trim_end_matches('#').to_owned()).filter(|id| !id.is_empty());
+    for name in id.into_iter().chain(text("$anchor").map(|anchor| format!("#{anchor}"))) {
+        named.entry(name).or_insert_with(|| path.iter().flat_map(|step| ["/", step]).collect());
+    }
+    let members =
+        value.as_object().into_iter().flatten().map(|(name, it)| (name.replace('~', "~0").replace('/', "~1"), it));
+    let items = value.as_array().into_iter().flatten().enumerate().map(|(index, it)| (index.to_string(), it));
+    for (step, inner) in members.chain(items) {
+        path.push(step);
+        find_names(inner, path, named)?;
+        path.pop();
+    }
+    Ok(())
+}

@@ -1,0 +1,113 @@
+//! Writes a row for a JSON Schema. Only the fields of CSV change: the schema gives them their types.
+
+use serde_json::Value;
+
+use super::JsonSchema;
+use super::documents::Node;
+use super::types::Types;
+use crate::misfit::Misfit;
+use crate::numbers::{Whole, not_a_number};
+use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
+
+/// What a schema says about one value.
+struct Place<'a> {
+    /// All schemas that may apply to it.
+    nodes: Vec<Node<'a>>,
+    types: Types,
+}
+
+impl JsonSchema {
+    pub(crate) fn has_property(&self, name: &str) -> bool {
+        !Place::of([self.documents.root()]).property(name).nodes.is_empty()
+    }
+
+    pub(crate) fn encode(&self, row: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+        let start = json.len();
+        match rules.is_csv || rules.drops_extra {
+            true => Place::of([self.documents.root()]).write(row, rules, json)?,
+            false => row.write(json),
+        }
+        self.check(&json[start..])
+    }
+}
+
+impl<'a> Place<'a> {
+    fn of(schemas: impl IntoIterator<Item = Node<'a>>) -> Self {
+        let mut place = Self { nodes: Vec::new(), types: Types::NONE };
+        for schema in schemas {
+            let parts = schema.parts();
+            let choices = parts.iter().filter_map(|part| part.get("anyOf").or(part.get("oneOf")));
+            let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)));
+            place.types = place.types.or(Types::of(&parts).and(chosen.types));
+            place.nodes.extend(parts.into_iter().chain(chosen.nodes));
+        }
+        if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
+    }
+
+    fn property(&self, name: &str) -> Self {
+        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("properties")?.get(name))))
+    }
+
+    fn keyword(&self, keyword: &str) -> Option<&'a Value> {
+        self.nodes.iter().find_map(|node| node.value.get(keyword))
+    }
+
+    fn write(&self, cell: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+        match cell {
+            Cell::Object(members) => self.write_object(members, rules, json)?,
+            Cell::List(cells) => {
+                let item = Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("items"))));
+                json.push(b'[');
+                for cell in cells {
+                    separate(json);
+                    item.write(cell, rules, json)?;
+                }
+                json.push(b']');
+            }
+            Cell::Text(_) if rules.is_csv && !self.types.meets(Types::STRING) => match rules.embedded(cell) {
+                Some(inner) => self.write(&inner, rules.of_embedded(), json)?,
+                None if let Some(flag) = rules.flag(cell).ok().filter(|_| self.types.meets(Types::BOOLEAN)) => {
+                    write_json(&flag, json);
+                }
+                None if self.types.meets(Types::NUMBER) => json.extend(number(&rules.digits(cell, true)?)?.bytes()),
+                None => cell.write(json),
+            },
+            _ => cell.write(json),
+        }
+        Ok(())
+    }
+
+    fn write_object(&self, members: &[Member<'_>], rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+        let is_closed = self.keyword("additionalProperties").is_some_and(|it| *it == false)
+            && self.keyword("patternProperties").is_none();
+        json.push(b'{');
+        for Member { name, cell } in members {
+            let place = self.property(name);
+            if is_closed && place.nodes.is_empty() {
+                rules.extra(name)?;
+                continue;
+            }
+            let is_text = matches!(cell, Cell::Text(_)) && place.types.meets(Types::STRING);
+            if !rules.is_csv || !cell.is_blank() || is_text {
+                write_name(name, json);
+                place.write(cell, rules, json).map_err(|it| it.within(name))?;
+            } else if let Some(value) =
+                place.types.meets(Types::NULL).then_some(&Value::Null).or(place.keyword("default"))
+            {
+                write_name(name, json);
+                write_json(value, json);
+            }
+        }
+        json.push(b'}');
+        Ok(())
+    }
+}
+
+/// A number as JSON allows it, so `007` is `7`.
+fn number(text: &str) -> Result<String, Misfit> {
+    if serde_json::from_str::<serde_json::Number>(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    Whole::scaled(text, scale).map(|whole| whole.text(scale)).map_err(|_| not_a_number())
+}

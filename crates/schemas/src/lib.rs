@@ -1,0 +1,57 @@
+//! Avro, Protobuf and JSON Schema, and a registry of them. Nothing here does I/O.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Schema`] | a compiled schema: it checks, encodes and decodes values, and is compared with other versions |
+//! | [`Judge`], [`Encoder`], [`Decoder`] | do that for the messages of a stream, and name the schemas that they lack |
+//! | [`Registry`] | subjects, versions and ids, as they follow from the records of `__schemas` |
+//! | [`confluent`] | the JSON of Confluent's REST API |
+//!
+//! ```
+//! use liftbridge_schemas::{Bundle, RowRules, Schema};
+//! use liftbridge_types::{SchemaDefinition, SchemaType};
+//!
+//! let text = r#"{"type": "record", "name": "Order", "fields": [{"name": "count", "type": "int"}]}"#;
+//! let schema = Schema::compile(&Bundle::new(SchemaDefinition::new(SchemaType::Avro, text)))?;
+//! let (record, mut value) = (schema.record_named(None)?, Vec::new());
+//! schema.encode(record, r#"{"count": 3}"#, RowRules::default(), &mut value)?;
+//! assert_eq!(value, [6]);
+//! assert_eq!(schema.decode(record, &value)?, r#"{"count":3}"#);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod avro;
+mod bundle;
+mod comparison;
+pub mod confluent;
+mod decoder;
+mod encoder;
+mod finding;
+mod framing;
+mod input;
+mod json;
+mod judge;
+mod limits;
+mod misfit;
+mod numbers;
+mod protobuf;
+mod registry;
+mod row;
+mod schema;
+#[cfg(test)]
+mod testing;
+
+pub use bundle::Bundle;
+pub use decoder::{Decoded, Decoder};
+pub use encoder::{Encoder, EncoderChoice};
+pub use finding::{Answer, Find, Found, Stop};
+pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
+pub use judge::{Judge, PartRule};
+pub use limits::TEXT_BYTES_MAX;
+pub use misfit::{InvalidSchema, Misfit};
+pub use registry::{
+    Change, Code, Config, Decision, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
+    RegistryError, Stored, View,
+};
+pub use row::RowRules;
+pub use schema::{RecordType, Schema};

@@ -1,0 +1,107 @@
+//! Why a schema is invalid, and why a value or another version does not fit it.
+
+use std::fmt::{self, Display};
+
+use thiserror::Error;
+
+use crate::limits::{DEPTH_MAX, ITEMS_MAX, JSON_BYTES_MAX};
+
+/// How many characters of a client's name, and of a whole reason, an error repeats.
+const NAME_CHARACTERS_MAX: usize = 80;
+const REASON_CHARACTERS_MAX: usize = 600;
+/// A longer path is named by its end.
+const PATH_NAMES_MAX: usize = 12;
+
+/// A text is no schema, or exceeds a limit.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct InvalidSchema(String);
+
+impl InvalidSchema {
+    pub(crate) fn new(reason: impl Display) -> Self {
+        Self(cut(&reason.to_string(), REASON_CHARACTERS_MAX))
+    }
+}
+
+/// A field and what is wrong with it. It never has the field's value, so it can be logged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Misfit(Box<Details>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Details {
+    /// The innermost name comes first.
+    path: Vec<String>,
+    reason: String,
+}
+
+impl Misfit {
+    #[cold]
+    pub(crate) fn new(reason: impl Display) -> Self {
+        Self(Box::new(Details { path: Vec::new(), reason: cut(&reason.to_string(), REASON_CHARACTERS_MAX) }))
+    }
+
+    #[cold]
+    pub(crate) fn expected(wanted: impl Display, found: impl Display) -> Self {
+        Self::new(format_args!("expected {wanted}, found {found}"))
+    }
+
+    pub(crate) fn no_json(error: serde_json::Error) -> Self {
+        Self::new(format_args!("it is not JSON: {error}"))
+    }
+
+    pub(crate) fn too_deep() -> Self {
+        Self::new(format_args!("it is nested more than {DEPTH_MAX} deep"))
+    }
+
+    pub(crate) fn too_many_items() -> Self {
+        Self::new(format_args!("it has more than {ITEMS_MAX} items"))
+    }
+
+    pub(crate) fn too_much_json() -> Self {
+        Self::new(format_args!("its JSON has more than {JSON_BYTES_MAX} bytes"))
+    }
+
+    /// The same, seen from the value that has this field or item.
+    #[cold]
+    pub(crate) fn within(mut self, name: impl Display) -> Self {
+        if self.0.path.len() < PATH_NAMES_MAX {
+            self.0.path.push(cut(&name.to_string(), NAME_CHARACTERS_MAX));
+        }
+        self
+    }
+
+    /// The field, as in `address.zip`. `None` = the whole value.
+    pub fn field(&self) -> Option<String> {
+        let names = Vec::from_iter(self.0.path.iter().rev().map(String::as_str));
+        (!names.is_empty()).then(|| names.join("."))
+    }
+
+    /// What is wrong.
+    pub fn reason(&self) -> &str {
+        &self.0.reason
+    }
+
+    /// The whole text, after the name of the schema.
+    pub fn under(&self, schema: impl Display) -> String {
+        format!("{schema}{} {self}", if self.0.path.is_empty() { ':' } else { ',' })
+    }
+}
+
+impl Display for Misfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.field() {
+            Some(field) => write!(f, "field `{field}`: {}", self.0.reason),
+            None => f.write_str(&self.0.reason),
+        }
+    }
+}
+
+impl std::error::Error for Misfit {}
+
+/// A short text without control characters.
+fn cut(text: &str, characters_max: usize) -> String {
+    let mut characters = text.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let mut start: String = characters.by_ref().take(characters_max).collect();
+    start.extend(characters.next().map(|_| '…'));
+    start
+}

@@ -1,0 +1,165 @@
+//! Numbers in text. They are read from their digits, so that no value changes on the way.
+
+use std::str::FromStr;
+
+use crate::misfit::Misfit;
+
+/// The most digits of a decimal, and the bytes that hold so many.
+pub(crate) const DECIMAL_DIGITS_MAX: usize = 150;
+const DECIMAL_BYTES_MAX: usize = 64;
+
+/// A whole number of any size.
+#[derive(Debug)]
+pub(crate) struct Whole {
+    is_negative: bool,
+    /// Without leading zeros, so 0 has none.
+    digits: String,
+}
+
+impl Whole {
+    /// The number in `text`, multiplied by 10 to the power of `scale`.
+    pub(crate) fn scaled(text: &str, scale: usize) -> Result<Self, Misfit> {
+        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
+        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let all = [whole, fraction].concat();
+        let is_number = !all.is_empty() && all.bytes().all(|it| it.is_ascii_digit());
+        let exponent = exponent.parse::<i32>().ok().filter(|_| is_number).ok_or_else(not_a_number)?;
+        let (is_negative, significant) = (mantissa.starts_with('-'), all.trim_matches('0'));
+        if significant.is_empty() {
+            return Ok(Self { is_negative: false, digits: String::new() });
+        }
+        let last_zeros = all.len() - all.trim_end_matches('0').len();
+        let zeros = (scale + last_zeros) as i128 + i128::from(exponent) - fraction.len() as i128;
+        let zeros = usize::try_from(zeros).map_err(|_| match scale {
+            0 => Misfit::expected("a whole number", "a fraction"),
+            _ => Misfit::new(format_args!("the number has more than {scale} digits after the point")),
+        })?;
+        if significant.len() + zeros > DECIMAL_DIGITS_MAX {
+            return Err(out_of_range());
+        }
+        Ok(Self { is_negative, digits: significant.to_owned() + &"0".repeat(zeros) })
+    }
+
+    pub(crate) fn digit_count(&self) -> usize {
+        self.digits.len()
+    }
+
+    /// In two's complement, big-endian, in as few bytes as possible.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = [0; DECIMAL_BYTES_MAX];
+        for digit in self.digits.bytes() {
+            let mut carry = digit - b'0';
+            for byte in bytes.iter_mut().rev() {
+                [carry, *byte] = (u16::from(*byte) * 10 + u16::from(carry)).to_be_bytes();
+            }
+        }
+        if self.is_negative {
+            negate(&mut bytes);
+        }
+        shortest(&bytes).to_vec()
+    }
+
+    /// `None` if it is too large.
+    pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
+        let mut rest = Some(shortest(bytes)).filter(|it| it.len() <= DECIMAL_BYTES_MAX)?.to_vec();
+        let is_negative = rest.first().is_some_and(|first| *first >= 0x80);
+        if is_negative {
+            negate(&mut rest);
+        }
+        let mut digits = Vec::new();
+        while rest.iter().any(|byte| *byte != 0) {
+            let mut remainder = 0;
+            for byte in &mut rest {
+                let number = u16::from_be_bytes([remainder, *byte]);
+                (*byte, remainder) = ((number / 10).to_be_bytes()[1], (number % 10) as u8);
+            }
+            digits.push(char::from(b'0' + remainder));
+        }
+        Some(Self { is_negative, digits: digits.into_iter().rev().collect() })
+    }
+
+    /// The number divided by 10 to the power of `scale`.
+    pub(crate) fn text(&self, scale: usize) -> String {
+        let digits = format!("{:0>width$}", self.digits, width = scale + 1);
+        let (whole, fraction) = digits.split_at(digits.len() - scale);
+        [if self.is_negative { "-" } else { "" }, whole, if scale == 0 { "" } else { "." }, fraction].concat()
+    }
+}
+
+fn negate(bytes: &mut [u8]) {
+    let mut carry = true;
+    for byte in bytes.iter_mut().rev() {
+        (*byte, carry) = (!*byte).overflowing_add(carry.into());
+    }
+}
+
+/// Without the leading bytes that only repeat the sign.
+fn shortest(mut bytes: &[u8]) -> &[u8] {
+    while let [0, 0..0x80, ..] | [0xff, 0x80..=0xff, ..] = bytes {
+        bytes = &bytes[1..];
+    }
+    bytes
+}
+
+pub(crate) fn integer<T: FromStr>(text: &str) -> Result<T, Misfit> {
+    text.parse().or_else(|_| Whole::scaled(text, 0)?.text(0).parse().map_err(|_| out_of_range()))
+}
+
+/// The nearest float. A whole number must fit exactly, because it may be an id.
+pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Misfit> {
+    /// Each whole number with so many digits fits an `f32`.
+    const EXACT_DIGITS_MAX: usize = 7;
+    let number = text.parse::<T>().map_err(|_| not_a_number())?;
+    let (wide, digits) = (number.into(), text.trim_start_matches(['-', '+', '0']));
+    if !f64::is_finite(wide) {
+        return if is_special_float(text) { Ok(number) } else { Err(out_of_range()) };
+    }
+    let is_long_and_whole = digits.len() > EXACT_DIGITS_MAX && digits.bytes().all(|it| it.is_ascii_digit());
+    if is_long_and_whole && format!("{:.0}", wide.abs()) != digits {
+        return Err(Misfit::new("the whole number has too many digits for a floating-point field"));
+    }
+    Ok(number)
+}
+
+/// JSON has no numbers for these, so they are text.
+pub(crate) fn is_special_float(text: &str) -> bool {
+    matches!(text, "NaN" | "Infinity" | "-Infinity")
+}
+
+pub(crate) fn not_a_number() -> Misfit {
+    Misfit::expected("a number", "other text")
+}
+
+pub(crate) fn out_of_range() -> Misfit {
+    Misfit::new("the number is out of the field's range")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_number_is_taken_only_if_it_stays_the_same() {
+        let taken = ["007", "+7", "7.0", "0.7e1", "700E-2"].map(integer::<i32>);
+        assert_eq!(taken, [const { Ok(7) }; 5]);
+        for text in ["1.5", "1e-1", "2147483648", "1e999999999", "", "-", "1e", "0x10", "1_000"] {
+            assert!(integer::<i32>(text).is_err(), "{text}");
+        }
+        assert_eq!(integer("9007199254740993.0"), Ok(9_007_199_254_740_993_i64));
+        assert!(["9007199254740993", "1e999", "inf"].iter().all(|text| float::<f64>(text).is_err()));
+        assert_eq!((float("16777216"), float::<f32>("16777217").is_err()), (Ok(16_777_216_f32), true));
+    }
+
+    proptest! {
+        #[test]
+        fn a_decimal_has_the_bytes_of_its_integer(number: i128, shift in 0..128_u32, scale in 0..40_usize) {
+            let bytes = (number >> shift).to_be_bytes();
+            let text = Whole::of_bytes(&bytes).unwrap().text(scale);
+            prop_assert_eq!(text.replace('.', "").parse(), Ok(number >> shift));
+            prop_assert_eq!(Whole::scaled(&text, scale).unwrap().to_bytes(), shortest(&bytes));
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Protobuf files. `protox` compiles them, and `prost-reflect` has their descriptors and their JSON.
+
+mod check;
+mod compatibility;
+mod encode;
+mod files;
+mod print;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
+
+use self::check::Layout;
+use self::print::Order;
+use crate::bundle::Import;
+use crate::input::{Input, write_count};
+use crate::limits::JSON_BYTES_MAX;
+use crate::misfit::{InvalidSchema, Misfit};
+use crate::schema::{Forms, RecordType};
+
+#[derive(Debug)]
+pub(crate) struct Protobuf {
+    file: FileDescriptor,
+    /// Its `FileDescriptorProto`.
+    encoded: Vec<u8>,
+    /// One for each message, also of the imports. A [`RecordType`] is a position here.
+    layouts: Vec<Layout>,
+    /// The messages of the file that are not nested.
+    outermost: Vec<RecordType>,
+}
+
+impl Protobuf {
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let files::Compiled { file, encoded } = files::compile(text, imports)?;
+        let (layouts, outermost) = Layout::of_all(&file);
+        Ok(Self { file, encoded, layouts, outermost })
+    }
+
+    /// A descriptor is stored as text, because that is what most clients ask for.
+    pub(crate) fn forms(&self, text: &str) -> Forms {
+        let canonical = print::file(&self.file, Order::AsWritten);
+        let stored = if files::descriptor_in(text).is_some() { canonical.clone() } else { text.to_owned() };
+        Forms { stored, canonical, normalized: print::file(&self.file, Order::Sorted) }
+    }
+
+    pub(crate) fn serialized(&self) -> String {
+        STANDARD.encode(&self.encoded)
+    }
+
+    pub(crate) fn message_name(&self, record: RecordType) -> &str {
+        self.layouts[record.0].descriptor.full_name()
+    }
+
+    pub(crate) fn message_named(&self, name: Option<&str>) -> Result<RecordType, Misfit> {
+        let Some(name) = name else { return self.outermost.first().copied().ok_or_else(no_message) };
+        let in_package = format!("{}.{name}", self.file.package_name());
+        let is_meant = |Layout { descriptor, .. }: &Layout| {
+            descriptor.parent_file() == self.file && [name, &in_package].contains(&descriptor.full_name())
+        };
+        self.layouts.iter().position(is_meant).map(RecordType).ok_or_else(no_message)
+    }
+
+    /// The path is a count and so many positions. The count 0 stands for the first message.
+    #[inline]
+    pub(crate) fn read_path(&self, input: &mut Input<'_>) -> Result<RecordType, Misfit> {
+        let count = input.zigzag()?;
+        let (mut found, mut choices) = (self.outermost.first().filter(|_| count == 0), &self.outermost);
+        for _ in 0..count {
+            let chosen = usize::try_from(input.zigzag()?).ok().and_then(|it| choices.get(it)).ok_or_else(no_message)?;
+            (found, choices) = (Some(chosen), &self.layouts[chosen.0].nested);
+        }
+        found.copied().ok_or_else(no_message)
+    }
+
+    pub(crate) fn write_path(&self, record: RecordType, bytes: &mut Vec<u8>) {
+        if self.outermost.first() == Some(&record) {
+            return bytes.push(0);
+        }
+        // A descriptor's path has the number of a field before each position.
+        let positions = self.layouts[record.0].descriptor.path().iter().skip(1).step_by(2);
+        write_count(positions.len(), bytes);
+        positions.for_each(|position| write_count(position.unsigned_abs() as usize, bytes));
+    }
+
+    /// Follows Protobuf's JSON mapping, with the fields' own names, and with those that have their default.
+    pub(crate) fn decode(&self, record: RecordType, value: &[u8]) -> Result<Vec<u8>, Misfit> {
+        // The mapping would leave out unknown fields.
+        self.check(record, value)?;
+        let message = DynamicMessage::decode(self.layouts[record.0].descriptor.clone(), value).map_err(Misfit::new)?;
+        let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
+        let mut json = serde_json::Serializer::new(BoundedJson(Vec::new()));
+        message.serialize_with_options(&mut json, &options).map_err(Misfit::new)?;
+        Ok(json.into_inner().0)
+    }
+}
+
+fn no_message() -> Misfit {
+    Misfit::new("the file has no such message")
+}
+
+struct BoundedJson(Vec<u8>);
+
+impl io::Write for BoundedJson {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > JSON_BYTES_MAX {
+            return Err(io::Error::other(Misfit::too_much_json()));
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

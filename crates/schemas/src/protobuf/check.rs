@@ -1,0 +1,182 @@
+//! Checks Protobuf's bytes. An unknown field is a fault, because otherwise nearly any bytes would pass.
+
+use std::collections::BTreeMap;
+
+use prost_reflect::prost_types::FieldDescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
+
+use super::Protobuf;
+use crate::input::{Input, Items};
+use crate::misfit::Misfit;
+use crate::schema::RecordType;
+
+/// The wire types.
+const VARINT: u64 = 0;
+const FIXED_64: u64 = 1;
+const COUNTED: u64 = 2;
+const GROUP_START: u64 = 3;
+const GROUP_END: u64 = 4;
+const FIXED_32: u64 = 5;
+
+/// What the check needs of one message.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) descriptor: MessageDescriptor,
+    pub(super) nested: Vec<RecordType>,
+    /// By number.
+    fields: Vec<Field>,
+    has_required: bool,
+}
+
+#[derive(Debug)]
+struct Field {
+    number: u64,
+    name: String,
+    content: Content,
+    label: Label,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Content {
+    /// With its wire type.
+    Number(u64),
+    Text,
+    Bytes,
+    Message(RecordType),
+    Group(RecordType),
+}
+
+/// The message that is being read.
+#[derive(Clone, Copy)]
+struct Within {
+    record: RecordType,
+    /// The number of its field, if it is a group.
+    group: Option<u64>,
+    depth: usize,
+}
+
+impl Layout {
+    /// The layouts of all messages, and which of them are at the top of the file.
+    pub(super) fn of_all(file: &FileDescriptor) -> (Vec<Self>, Vec<RecordType>) {
+        let all = Vec::from_iter(file.parent_pool().all_messages());
+        let positions = BTreeMap::from_iter(all.iter().map(MessageDescriptor::full_name).zip(0..));
+        let record = |message: MessageDescriptor| RecordType(positions[message.full_name()]);
+        let field = |own: &FieldDescriptorProto, kind| {
+            let content = match kind {
+                Kind::Message(message) if own.r#type() == Type::Group => Content::Group(record(message)),
+                Kind::Message(message) => Content::Message(record(message)),
+                Kind::String => Content::Text,
+                Kind::Bytes => Content::Bytes,
+                Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => Content::Number(FIXED_64),
+                Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => Content::Number(FIXED_32),
+                _ => Content::Number(VARINT),
+            };
+            Field { number: own.number().unsigned_abs().into(), name: own.name().into(), content, label: own.label() }
+        };
+        let layout = |descriptor: &MessageDescriptor| {
+            let mut fields =
+                Vec::from_iter(descriptor.fields().map(|it| field(it.field_descriptor_proto(), it.kind())));
+            fields.extend(descriptor.extensions().map(|it| field(it.field_descriptor_proto(), it.kind())));
+            fields.sort_by_key(|field| field.number);
+            let has_required = fields.iter().any(|field| field.label == Label::Required);
+            let nested = descriptor.child_messages().map(record).collect();
+            Self { descriptor: descriptor.clone(), nested, fields, has_required }
+        };
+        (all.iter().map(layout).collect(), file.messages().map(record).collect())
+    }
+
+    #[inline]
+    fn position_of(&self, number: u64) -> Result<usize, Misfit> {
+        let usual = usize::try_from(number).unwrap_or(0).wrapping_sub(1);
+        if self.fields.get(usual).is_some_and(|field| field.number == number) {
+            return Ok(usual);
+        }
+        let found = self.fields.binary_search_by_key(&number, |field| field.number);
+        found.map_err(|_| Misfit::new(format_args!("`{}` has no field number {number}", self.descriptor.name())))
+    }
+}
+
+impl Protobuf {
+    pub(crate) fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Misfit> {
+        self.pass(&mut Input(value), Within { record, group: None, depth: 0 }, &mut Items::default())
+    }
+
+    fn pass(&self, input: &mut Input<'_>, within: Within, items: &mut Items) -> Result<(), Misfit> {
+        let layout = &self.layouts[within.record.0];
+        let mut is_seen = if layout.has_required { vec![false; layout.fields.len()] } else { Vec::new() };
+        while !input.0.is_empty() || within.group.is_some() {
+            items.count(within.depth)?;
+            let tag = input.varint()?;
+            if (Some(tag >> 3), tag & 7) == (within.group, GROUP_END) {
+                break;
+            }
+            let position = layout.position_of(tag >> 3)?;
+            let field = &layout.fields[position];
+            self.pass_field(field, tag & 7, input, within.depth, items).map_err(|it| it.within(&field.name))?;
+            if let Some(is_seen) = is_seen.get_mut(position) {
+                *is_seen = true;
+            }
+        }
+        match layout.fields.iter().zip(is_seen).find(|(field, is_seen)| !is_seen && field.label == Label::Required) {
+            Some((field, _)) => Err(Misfit::new("it is required, and missing").within(&field.name)),
+            None => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn pass_field(
+        &self,
+        field: &Field,
+        wire_type: u64,
+        input: &mut Input<'_>,
+        depth: usize,
+        items: &mut Items,
+    ) -> Result<(), Misfit> {
+        let inner = |record, group| Within { record, group, depth: depth + 1 };
+        match (field.content, wire_type) {
+            (Content::Number(own), _) if own == wire_type => pass_number(own, input),
+            (Content::Number(own), COUNTED) if field.label == Label::Repeated => {
+                let mut packed = counted(input)?;
+                while !packed.0.is_empty() {
+                    items.count(depth)?;
+                    pass_number(own, &mut packed)?;
+                }
+                Ok(())
+            }
+            (Content::Text, COUNTED) => input.varint().and_then(|count| input.pass_text(count)),
+            (Content::Bytes, COUNTED) => counted(input).map(drop),
+            (Content::Message(record), COUNTED) => self.pass(&mut counted(input)?, inner(record, None), items),
+            (Content::Group(record), GROUP_START) => self.pass(input, inner(record, Some(field.number)), items),
+            (Content::Number(own), _) => Err(Misfit::expected(wire_name(own), wire_name(wire_type))),
+            (Content::Text, _) => Err(Misfit::expected("a string", wire_name(wire_type))),
+            (Content::Bytes, _) => Err(Misfit::expected("bytes", wire_name(wire_type))),
+            (Content::Message(_) | Content::Group(_), _) => Err(Misfit::expected("a message", wire_name(wire_type))),
+        }
+    }
+}
+
+#[inline]
+fn counted<'a>(input: &mut Input<'a>) -> Result<Input<'a>, Misfit> {
+    input.varint().and_then(|count| input.take(count)).map(Input)
+}
+
+#[inline]
+fn pass_number(wire_type: u64, input: &mut Input<'_>) -> Result<(), Misfit> {
+    match wire_type {
+        FIXED_32 => input.take(4).map(drop),
+        FIXED_64 => input.take(8).map(drop),
+        _ => input.varint().map(drop),
+    }
+}
+
+fn wire_name(wire_type: u64) -> &'static str {
+    match wire_type {
+        VARINT => "an integer",
+        FIXED_64 => "a number of 8 bytes",
+        FIXED_32 => "a number of 4 bytes",
+        COUNTED => "a string, bytes or a message",
+        GROUP_START | GROUP_END => "a group",
+        _ => "an unknown wire type",
+    }
+}

@@ -1,0 +1,122 @@
+//! Whether one Protobuf file reads the messages of another. Fields are compared by number, also in imported files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+
+use super::Protobuf;
+use crate::misfit::Misfit;
+
+/// The same message in both files.
+struct Pair {
+    reader: MessageDescriptor,
+    writer: MessageDescriptor,
+}
+
+impl Protobuf {
+    pub(crate) fn reads(&self, writer: &Self) -> Result<(), Misfit> {
+        let (own, other) = (self.file.package_name(), writer.file.package_name());
+        if own != other {
+            return Err(Misfit::new(format_args!("the package is `{own}`, not `{other}`")));
+        }
+        let mut open = Vec::new();
+        let messages = writer.layouts.iter().map(|layout| &layout.descriptor);
+        for message in messages.filter(|it| it.parent_file() == writer.file && !it.is_map_entry()) {
+            let missing = || Misfit::new(format_args!("the message `{}` is missing", message.full_name()));
+            let reader = self.file.parent_pool().get_message_by_name(message.full_name()).ok_or_else(missing)?;
+            open.push(Pair { reader, writer: message.clone() });
+        }
+        let mut done = BTreeSet::new();
+        while let Some(pair) = open.pop() {
+            if done.insert(pair.writer.full_name().to_owned()) {
+                pair.compare(&mut open).map_err(|it| it.within(pair.writer.full_name()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Pair {
+    /// Adds the messages of its fields to `open`.
+    fn compare(&self, open: &mut Vec<Self>) -> Result<(), Misfit> {
+        let is_required = |it: &FieldDescriptor| it.cardinality() == Cardinality::Required;
+        for (own, other) in [(&self.reader, &self.writer), (&self.writer, &self.reader)] {
+            let is_new = |it: &FieldDescriptor| !other.get_field(it.number()).is_some_and(|it| is_required(&it));
+            if let Some(field) = own.fields().filter(is_required).find(is_new) {
+                return Err(Misfit::new("only one of the versions requires it").within(field.name()));
+            }
+        }
+        let mut sources = BTreeMap::new();
+        for written in self.writer.fields() {
+            let read = self.reader.get_field(written.number());
+            let types = read.as_ref().map_or(Ok(()), |read| compare_types(read, &written, open));
+            let oneofs = |()| self.compare_oneofs(read.as_ref(), &written, &mut sources);
+            types.and_then(oneofs).map_err(|it| it.within(written.name()))?;
+        }
+        Ok(())
+    }
+
+    /// A reader keeps only one field of a `oneof`. `sources` has the field or the `oneof` that each new one was.
+    fn compare_oneofs(
+        &self,
+        read: Option<&FieldDescriptor>,
+        written: &FieldDescriptor,
+        sources: &mut BTreeMap<String, String>,
+    ) -> Result<(), Misfit> {
+        let name_of = |it: &FieldDescriptor| Some(it.containing_oneof().filter(is_written_out)?.name().to_owned());
+        let has = |message: &MessageDescriptor, name: &str| message.oneofs().any(|it| it.name() == name);
+        match (read.and_then(name_of), name_of(written)) {
+            (now, before) if now == before => Ok(()),
+            (_, Some(before)) if has(&self.reader, &before) => {
+                Err(Misfit::new(format_args!("it is no longer in the oneof `{before}`")))
+            }
+            (Some(now), _) if has(&self.writer, &now) => {
+                Err(Misfit::new(format_args!("it has moved into the existing oneof `{now}`")))
+            }
+            (Some(now), before) => {
+                let source = before.unwrap_or_else(|| written.name().to_owned());
+                let is_only = *sources.entry(now.clone()).or_insert_with(|| source.clone()) == source;
+                let several = || Misfit::new(format_args!("several fields have moved into the oneof `{now}`"));
+                is_only.then_some(()).ok_or_else(several)
+            }
+            (None, _) => Ok(()),
+        }
+    }
+}
+
+/// `false` for the one that the compiler makes for an `optional` field.
+pub(super) fn is_written_out(oneof: &OneofDescriptor) -> bool {
+    !oneof.fields().next().is_some_and(|field| field.field_descriptor_proto().proto3_optional())
+}
+
+fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut Vec<Pair>) -> Result<(), Misfit> {
+    let is_repeated = |it: &FieldDescriptor| it.cardinality() == Cardinality::Repeated;
+    match (read.kind(), written.kind()) {
+        (Kind::Message(reader), Kind::Message(writer))
+            if read.is_group() == written.is_group()
+                && (reader.full_name() == writer.full_name() || read.is_map() && written.is_map()) =>
+        {
+            open.push(Pair { reader, writer });
+            Ok(())
+        }
+        (Kind::String | Kind::Bytes, Kind::String | Kind::Bytes) => Ok(()),
+        (own, other) if number_group(&own).is_none() || number_group(&own) != number_group(&other) => {
+            let [own, other] = [own, other].map(|kind| super::print::type_name(&kind));
+            Err(Misfit::new(format_args!("`{own}` cannot read `{other}`")))
+        }
+        _ if is_repeated(read) != is_repeated(written) => Err(Misfit::new("only one of the versions repeats it")),
+        _ => Ok(()),
+    }
+}
+
+/// Equal for the types of numbers that read each other's bytes.
+fn number_group(kind: &Kind) -> Option<Kind> {
+    Some(match kind {
+        Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,
+        Kind::Sint32 | Kind::Sint64 => Kind::Sint64,
+        Kind::Fixed32 | Kind::Sfixed32 => Kind::Fixed32,
+        Kind::Fixed64 | Kind::Sfixed64 => Kind::Fixed64,
+        Kind::Float | Kind::Double => kind.clone(),
+        Kind::String | Kind::Bytes | Kind::Message(_) => return None,
+    })
+}

@@ -1,0 +1,133 @@
+//! Writes a row as Protobuf's bytes, by its JSON mapping.
+//!
+//! The mapping of `prost-reflect` names no field in its errors, and knows no CSV. So it only reads Google's own types.
+
+use std::collections::{BTreeSet, HashMap};
+
+use prost::Message;
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
+
+use super::Protobuf;
+use crate::misfit::Misfit;
+use crate::numbers::{float, integer};
+use crate::row::{Cell, Member, RowRules, given_twice};
+use crate::schema::RecordType;
+
+const GOOGLE: &str = "google.protobuf";
+
+impl Protobuf {
+    pub(crate) fn encode(
+        &self,
+        record: RecordType,
+        row: &Cell<'_>,
+        rules: RowRules,
+        bytes: &mut Vec<u8>,
+    ) -> Result<(), Misfit> {
+        let start = bytes.len();
+        message(&self.layouts[record.0].descriptor, row, rules)?.encode(bytes).map_err(Misfit::new)?;
+        // This finds a missing `required` field.
+        self.check(record, &bytes[start..])
+    }
+}
+
+fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Misfit> {
+    if descriptor.package_name() == GOOGLE {
+        return googles(descriptor, cell, rules);
+    }
+    let Cell::Object(members) = cell else { return Err(cell.is_not("an object")) };
+    let (mut message, mut given) = (DynamicMessage::new(descriptor.clone()), BTreeSet::new());
+    for Member { name, cell } in members {
+        let Some(field) = descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name)) else {
+            rules.extra(name)?;
+            continue;
+        };
+        if !given.insert(field.number()) {
+            return Err(given_twice(name));
+        }
+        let Some(value) = field_value(&field, cell, rules).map_err(|it| it.within(name))? else { continue };
+        if let Some(oneof) = field.containing_oneof().filter(|it| it.fields().any(|it| message.has_field(&it))) {
+            return Err(Misfit::new(format_args!("another field of `{}` is given, too", oneof.name())).within(name));
+        }
+        message.try_set_field(&field, value).map_err(|_| cell.is_not("another type").within(name))?;
+    }
+    Ok(message)
+}
+
+fn googles(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Misfit> {
+    if descriptor.parent_file().name() == "google/protobuf/wrappers.proto" {
+        let field = descriptor.get_field(1).ok_or_else(|| cell.is_not(descriptor.name()))?;
+        let mut wrapper = DynamicMessage::new(descriptor.clone());
+        wrapper.try_set_field(&field, single(&field.kind(), cell, rules)?).map_err(|_| cell.is_not("another type"))?;
+        return Ok(wrapper);
+    }
+    let mut json = Vec::new();
+    cell.write(&mut json);
+    let read = DynamicMessage::deserialize(descriptor.clone(), &mut serde_json::Deserializer::from_slice(&json));
+    read.map_err(|_| cell.is_not(format_args!("the JSON of a `{}`", descriptor.full_name())))
+}
+
+/// `None` = the field is not set.
+fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<Option<Value>, Misfit> {
+    let kind = field.kind();
+    let takes_null = match &kind {
+        Kind::Message(it) => it.full_name() == "google.protobuf.Value",
+        Kind::Enum(it) => it.full_name() == "google.protobuf.NullValue",
+        _ => false,
+    };
+    let is_text = kind == Kind::String && !field.is_list() && matches!(cell, Cell::Text(_));
+    if *cell == Cell::Null && (!takes_null || field.is_list()) || rules.is_csv && cell.is_blank() && !is_text {
+        return Ok(None);
+    }
+    if (field.is_list() || kind.as_message().is_some())
+        && let Some(inner) = rules.embedded(cell)
+    {
+        return field_value(field, &inner, rules.of_embedded());
+    }
+    Ok(Some(match (cell, &kind) {
+        (Cell::Object(members), Kind::Message(entry)) if field.is_map() => Value::Map(map(entry, members, rules)?),
+        (Cell::List(cells), _) if field.is_list() => {
+            let item = |(index, cell)| single(&kind, cell, rules).map_err(|it| it.within(index));
+            Value::List(cells.iter().enumerate().map(item).collect::<Result<_, _>>()?)
+        }
+        _ if field.is_map() => return Err(cell.is_not("an object")),
+        _ if field.is_list() => return Err(cell.is_not("an array")),
+        _ => single(&kind, cell, rules)?,
+    }))
+}
+
+fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Result<HashMap<MapKey, Value>, Misfit> {
+    let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+    let mut map = HashMap::new();
+    for Member { name, cell } in members {
+        // A key is always text, like a field of CSV.
+        let key = single(&key_kind, &Cell::Text(name.clone()), RowRules { is_csv: true, ..rules });
+        let key = key.and_then(|it| it.into_map_key().ok_or_else(|| Misfit::new("it is no key")));
+        let value = single(&value_kind, cell, rules).map_err(|it| it.within(name))?;
+        if map.insert(key.map_err(|it| it.within(name))?, value).is_some() {
+            return Err(given_twice(name));
+        }
+    }
+    Ok(map)
+}
+
+fn single(kind: &Kind, cell: &Cell<'_>, rules: RowRules) -> Result<Value, Misfit> {
+    let digits = || rules.digits(cell, true);
+    Ok(match kind {
+        Kind::Double => Value::F64(float(&digits()?)?),
+        Kind::Float => Value::F32(float(&digits()?)?),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Value::I32(integer(&digits()?)?),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => Value::I64(integer(&digits()?)?),
+        Kind::Uint32 | Kind::Fixed32 => Value::U32(integer(&digits()?)?),
+        Kind::Uint64 | Kind::Fixed64 => Value::U64(integer(&digits()?)?),
+        Kind::Bool => Value::Bool(rules.flag(cell)?),
+        Kind::String => Value::String(cell.text()?.to_owned()),
+        Kind::Bytes => Value::Bytes(cell.bytes()?.into()),
+        Kind::Message(descriptor) => Value::Message(message(descriptor, cell, rules)?),
+        Kind::Enum(symbols) if *cell == Cell::Null && symbols.package_name() == GOOGLE => Value::EnumNumber(0),
+        Kind::Enum(symbols) => {
+            let named = cell.text().ok().and_then(|name| symbols.get_value_by_name(name)).map(|it| it.number());
+            let number = named.or_else(|| integer(&digits().ok()?).ok());
+            Value::EnumNumber(number.ok_or_else(|| Misfit::new("the enum has no such value"))?)
+        }
+    })
+}

@@ -1,0 +1,229 @@
+//! Finds a schema in a subject, compares it with the versions there, and adds it.
+
+use std::sync::Arc;
+
+use liftbridge_types::{SchemaDefinition, SubjectVersion};
+use md5::{Digest, Md5};
+use ring::digest::{SHA256, digest};
+
+use super::{Code, Decision, Entry, Fact, Hash, Mode, Outcome, Registry, RegistryError, Stored, Version, ids_in};
+use crate::bundle::{Bundle, check_size};
+use crate::confluent::SchemaJson;
+use crate::schema::Schema;
+
+/// The most conflicts that an answer names.
+const CONFLICTS_MAX: usize = 8;
+/// The most bytes of versions that one change is compared with.
+const COMPARED_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Versions are numbers of 32 bits with a sign for clients.
+const VERSION_MAX: u32 = i32::MAX.unsigned_abs();
+
+/// A schema for a subject.
+#[derive(Clone, Debug)]
+pub struct Registration {
+    /// The subject.
+    pub subject: String,
+    /// The schema. A reference with the version 0 means the latest one.
+    pub definition: SchemaDefinition,
+    /// Whether the subject has it already if only the order of fields, imports or keys differs.
+    pub normalizes: bool,
+    /// What it has in the registry that it comes from.
+    pub imported: Option<Imported>,
+}
+
+/// The numbers of an imported version. It is not compared with others.
+#[derive(Clone, Copy, Debug)]
+pub struct Imported {
+    /// Its id.
+    pub id: i32,
+    /// `None` = the next one.
+    pub version: Option<u32>,
+    /// `None` = that of its text.
+    pub guid: Option<u128>,
+    /// Whether the subject must be in the mode `IMPORT`. Otherwise it must only be writable.
+    pub needs_mode: bool,
+}
+
+/// A schema that is valid.
+pub(super) struct Candidate {
+    /// Without an id.
+    stored: Stored,
+    pub(super) schema: Schema,
+}
+
+impl Registry {
+    /// A definition with its references, also with deleted ones.
+    pub(super) fn bundle(&self, definition: SchemaDefinition) -> Result<Bundle, RegistryError> {
+        let mut bundle = Bundle::new(definition);
+        while let Some(target) = bundle.missing() {
+            let found = self.entry(&target).map(|entry| entry.schema.definition.clone());
+            bundle.add(target, found)?;
+        }
+        Ok(bundle)
+    }
+
+    pub(super) fn candidate(&self, definition: &SchemaDefinition) -> Result<Candidate, RegistryError> {
+        let mut definition = definition.clone();
+        for target in definition.references.iter_mut().map(|it| &mut it.target).filter(|it| it.version == 0) {
+            target.version = self.entries(&target.subject, false).next_back().map_or(0, |latest| latest.at.version);
+        }
+        let compile =
+            |definition: &SchemaDefinition| Ok::<_, RegistryError>(Schema::compile(&self.bundle(definition.clone())?)?);
+        let mut schema = compile(&definition)?;
+        let mut forms = schema.forms(&definition.text);
+        if forms.stored != definition.text {
+            // Each server compiles the stored text, so that one has to be valid.
+            definition.text = forms.stored;
+            schema = compile(&definition)?;
+            forms = schema.forms(&definition.text);
+        }
+        // This is what a record gives back.
+        let definition = SchemaJson::of(&definition).take_definition()?;
+        check_size(&definition)?;
+        let guid = u128::from_be_bytes(Md5::digest(hashed_text(&definition, &definition.text)).into());
+        let [same, normal] = [forms.canonical, forms.normalized].map(|form| hash(&hashed_text(&definition, &form)));
+        Ok(Candidate { stored: Stored { id: 0, guid, definition, same, normal }, schema })
+    }
+
+    /// The newest version of the subject that has this schema.
+    pub(super) fn version_with(
+        &self,
+        asked: &Registration,
+        candidate: &Candidate,
+        with_deleted: bool,
+    ) -> Option<Entry> {
+        let normalizes = asked.normalizes || self.config_of(Some(&asked.subject)).normalizes == Some(true);
+        let newest =
+            |is_it: &dyn Fn(&Stored) -> bool| self.entries(&asked.subject, with_deleted).rfind(|it| is_it(&it.schema));
+        let same = newest(&|it| it.same == candidate.stored.same);
+        same.or_else(|| newest(&|it| normalizes && it.normal == candidate.stored.normal))
+    }
+
+    /// Why a schema breaks the subject's level. `only` is the one version to compare it with.
+    pub(super) fn conflicts(
+        &self,
+        subject: &str,
+        new: &Schema,
+        only: Option<Entry>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let config = self.config_of(Some(subject));
+        let (level, is_lenient) = (config.level.unwrap_or_default(), config.is_lenient == Some(true));
+        let count = if level.is_transitive { usize::MAX } else { usize::from(level.backward || level.forward) };
+        let earlier =
+            only.map_or_else(|| Vec::from_iter(self.entries(subject, false).rev().take(count)), |it| vec![it]);
+        let (own, mut conflicts, mut bytes) = (self.next_version(subject), Vec::new(), 0);
+        for Entry { at, schema, .. } in earlier {
+            let old = Schema::compile(&self.bundle(schema.definition.clone())?)?;
+            bytes += old.memory_bytes() + new.memory_bytes();
+            if bytes > COMPARED_BYTES_MAX {
+                return Err(Code::BadSchema.because("it is too complex to compare with all versions: delete old ones"));
+            }
+            if level.backward
+                && let Err(misfit) = new.reads(&old, is_lenient)?
+            {
+                conflicts.push(format!("{subject} version {own} cannot read version {}: {misfit}", at.version));
+            }
+            if level.forward
+                && let Err(misfit) = old.reads(new, is_lenient)?
+            {
+                conflicts.push(format!("{at} cannot read version {own}: {misfit}"));
+            }
+            if conflicts.len() >= CONFLICTS_MAX {
+                break;
+            }
+        }
+        Ok(conflicts)
+    }
+
+    fn next_version(&self, subject: &str) -> u32 {
+        self.entries(subject, true).next_back().map_or(1, |last| last.at.version.saturating_add(1))
+    }
+
+    pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
+        let (candidate, subject) = (self.candidate(&asked.definition)?, asked.subject.as_str());
+        let present = match asked.imported {
+            Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
+            _ => self.version_with(asked, &candidate, false),
+        };
+        let is_it = |it: &Entry| {
+            asked.imported.is_none_or(|own| (own.id, candidate.stored.same) == (it.schema.id, it.schema.same))
+        };
+        if let Some(present) = present.filter(is_it) {
+            return Ok(Decision::of([], Outcome::Registered(present)));
+        }
+        self.check_writable(Some(subject))?;
+        let (id, version) = match (asked.imported, self.mode_of(Some(subject)) == Mode::Import) {
+            (None, true) => {
+                return Err(Code::NotPermitted.because("the mode is IMPORT, so a version must bring its id"));
+            }
+            (Some(Imported { needs_mode: true, .. }), false) => {
+                return Err(Code::NotPermitted.because("a version can bring its id only in the mode IMPORT"));
+            }
+            (Some(imported), _) => (self.check_imported(subject, imported, &candidate.stored)?, imported.version),
+            (None, false) => (self.check_new(subject, &candidate)?, None),
+        };
+        let at = SubjectVersion::new(subject, version.unwrap_or_else(|| self.next_version(subject)));
+        if !(1..=VERSION_MAX).contains(&at.version) {
+            return Err(Code::BadVersion.because(format_args!("a version is from 1 to {VERSION_MAX}")));
+        }
+        let (known, guid) = (self.schemas.get(&id), asked.imported.and_then(|it| it.guid));
+        let new = || Arc::new(Stored { id, guid: guid.unwrap_or(candidate.stored.guid), ..candidate.stored });
+        let schema = known.cloned().unwrap_or_else(new);
+        let added = known.is_none().then(|| Fact::Schema(Arc::clone(&schema)));
+        let version = Fact::Version(at.clone(), Some(Version { id, is_deleted: false }));
+        Ok(Decision::of(
+            added.into_iter().chain([version]),
+            Outcome::Registered(Entry { at, is_deleted: false, schema }),
+        ))
+    }
+
+    /// Returns the id for a new version.
+    fn check_new(&self, subject: &str, Candidate { stored, schema }: &Candidate) -> Result<i32, RegistryError> {
+        let mut targets = stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
+        if let Some(Entry { at, .. }) = targets.find(|it| it.is_deleted) {
+            return Err(Code::BadSchema.because(format_args!("the reference {at} is deleted")));
+        }
+        let conflicts = self.conflicts(subject, schema, None)?;
+        if !conflicts.is_empty() {
+            return Err(Code::Incompatible.because(conflicts.join("; ")));
+        }
+        let id = ids_in(&self.by_hash, stored.same).next().or(self.last_id.checked_add(1));
+        id.ok_or_else(|| Code::NotPermitted.because("all ids are used"))
+    }
+
+    /// Returns its id, unless that or its other numbers stand for something else here.
+    fn check_imported(&self, subject: &str, imported: Imported, stored: &Stored) -> Result<i32, RegistryError> {
+        let Imported { id, version, guid, .. } = imported;
+        let taken =
+            |what: String| Err(Code::NotPermitted.because(format_args!("{what} stands for another schema here")));
+        if id < 1 || self.hash_of(id).is_some_and(|same| same != stored.same) {
+            return taken(format!("the id {id}"));
+        }
+        if guid.is_some_and(|guid| ids_in(&self.by_guid, guid).any(|other| self.hash_of(other) != Some(stored.same))) {
+            return taken(format!("the guid of schema {id}"));
+        }
+        match version.and_then(|version| self.entry(&SubjectVersion::new(subject, version))) {
+            Some(other) => taken(other.at.to_string()),
+            None => Ok(id),
+        }
+    }
+
+    /// What an id is, or was.
+    pub(super) fn hash_of(&self, id: i32) -> Option<Hash> {
+        self.schemas.get(&id).map(|stored| stored.same).or(self.retired.get(&id).copied())
+    }
+}
+
+/// A form of the text with everything else that makes a schema. The order of the references does not count.
+fn hashed_text(definition: &SchemaDefinition, form: &str) -> String {
+    let mut references =
+        Vec::from_iter(definition.references.iter().map(|it| (&it.name, &it.target.subject, it.target.version)));
+    references.sort();
+    serde_json::json!([definition.schema_type.name(), form, references, definition.metadata, definition.rule_set])
+        .to_string()
+}
+
+/// Not MD5, with which a client could make two schemas with one id.
+fn hash(text: &str) -> Hash {
+    digest(&SHA256, text.as_bytes()).as_ref().first_chunk().map_or(0, |half| Hash::from_be_bytes(*half))
+}

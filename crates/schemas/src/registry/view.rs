@@ -1,0 +1,188 @@
+//! What one client may learn of a registry. Each question applies its rights, so no door can forget them.
+
+use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName, SubjectVersion};
+
+use super::{Code, Config, Entry, Mode, Registration, Registry, RegistryError, Stored, check_subject, ids_in};
+use crate::bundle::Bundle;
+
+type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// A registry at one moment.
+#[derive(Clone)]
+pub struct View {
+    registry: Arc<Registry>,
+    may_read: MayRead,
+}
+
+impl View {
+    /// For a client that may read the subjects for which `may_read` holds.
+    pub fn new(registry: Arc<Registry>, may_read: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self { registry, may_read: Arc::new(may_read) }
+    }
+
+    fn admit(&self, subject: &str) -> Result<(), RegistryError> {
+        check_subject(subject)?;
+        let denied = || Code::Denied.because(format_args!("no rule lets this client read the subject `{subject}`"));
+        (self.may_read)(subject).then_some(()).ok_or_else(denied)
+    }
+
+    /// Clients take "not found" for final, and a damaged registry cannot know that.
+    fn missing(&self, error: RegistryError) -> RegistryError {
+        self.registry.damage().map_or(error, |damage| Code::Unavailable.because(damage))
+    }
+
+    /// The versions of all subjects after this one, by subject. The empty text is before all.
+    pub fn all_after(&self, subject: &str, with_deleted: bool) -> impl Iterator<Item = Entry> + use<'_> {
+        let later =
+            self.registry.versions.range((Bound::Excluded(SubjectVersion::new(subject, u32::MAX)), Bound::Unbounded));
+        let shown = later.filter(move |(at, it)| (with_deleted || !it.is_deleted) && (self.may_read)(&at.subject));
+        shown.filter_map(|(at, _)| self.registry.entry(at))
+    }
+
+    /// The versions of a subject, oldest first. There is at least one.
+    ///
+    /// # Errors
+    /// When it has none, or the client may not read it. That also holds for the other questions.
+    pub fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Entry>, RegistryError> {
+        self.version(subject, None, with_deleted)?;
+        Ok(self.registry.entries(subject, with_deleted).collect())
+    }
+
+    /// One version. `None` = the latest one.
+    ///
+    /// # Errors
+    /// See [`Self::versions`].
+    pub fn version(&self, subject: &str, version: Option<u32>, with_deleted: bool) -> Result<Entry, RegistryError> {
+        self.admit(subject)?;
+        let latest = self.registry.entries(subject, with_deleted).next_back();
+        let latest = latest.ok_or_else(|| self.missing(RegistryError::no_subject(subject)))?;
+        let Some(version) = version else { return Ok(latest) };
+        let entry =
+            self.registry.entry(&SubjectVersion::new(subject, version)).filter(|it| with_deleted || !it.is_deleted);
+        entry.ok_or_else(|| self.missing(RegistryError::no_version(subject, version)))
+    }
+
+    /// The schema with this name. One with an id or a guid needs a subject that the client may read.
+    ///
+    /// # Errors
+    /// See [`Self::versions`].
+    pub fn schema(&self, name: &SchemaName) -> Result<Arc<Stored>, RegistryError> {
+        let with_id = |id| self.uses(id, true).next().map(|entry| entry.schema);
+        let found = match name {
+            SchemaName::Id(id) => with_id(*id),
+            SchemaName::Guid(guid) => ids_in(&self.registry.by_guid, *guid).find_map(with_id),
+            _ => Some(self.named_version(name)?.schema),
+        };
+        found.ok_or_else(|| self.missing(RegistryError::missing(name)))
+    }
+
+    fn named_version(&self, name: &SchemaName) -> Result<Entry, RegistryError> {
+        let version = if let SchemaName::Version(at) = name { Some(at.version) } else { None };
+        self.version(name.subject().unwrap_or_default(), version, version.is_some())
+    }
+
+    /// The same with its versions that are not deleted.
+    ///
+    /// # Errors
+    /// See [`Self::versions`].
+    pub fn registered(&self, name: &SchemaName) -> Result<RegisteredSchema, RegistryError> {
+        let stored = self.schema(name)?;
+        let mut registered = RegisteredSchema::new(stored.id, Some(stored.guid), stored.definition.clone());
+        registered.versions = match name {
+            SchemaName::Id(id) => self.uses(*id, false).map(|entry| entry.at).collect(),
+            // An import can give one schema several ids.
+            SchemaName::Guid(guid) => {
+                ids_in(&self.registry.by_guid, *guid).flat_map(|id| self.uses(id, false)).map(|it| it.at).collect()
+            }
+            _ => vec![self.named_version(name)?.at],
+        };
+        Ok(registered)
+    }
+
+    /// The versions that have this id.
+    pub fn uses(&self, id: i32, with_deleted: bool) -> impl Iterator<Item = Entry> {
+        self.registry.uses_of(id).filter(move |it| (with_deleted || !it.is_deleted) && (self.may_read)(&it.at.subject))
+    }
+
+    /// The ids of the schemas that refer to a version, ascending.
+    pub fn referenced_by(&self, entry: &Entry) -> Vec<i32> {
+        let shown =
+            self.registry.referring_to(&entry.at).filter(|it| !it.is_deleted && (self.may_read)(&it.at.subject));
+        let mut ids = Vec::from_iter(shown.map(|it| it.schema.id));
+        ids.dedup();
+        ids
+    }
+
+    /// The settings of a subject, or the defaults.
+    ///
+    /// # Errors
+    /// When the subject has none of its own, unless `with_defaults`.
+    pub fn config(&self, subject: Option<&str>, with_defaults: bool) -> Result<Config, RegistryError> {
+        let Some(name) = subject else { return Ok(self.registry.config_of(None)) };
+        self.admit(name)?;
+        let none = || Code::NoConfig.because(format_args!("`{name}` has no settings of its own"));
+        let own = self.registry.configs.get(&Some(name.to_owned())).copied();
+        if with_defaults { Ok(self.registry.config_of(subject)) } else { own.ok_or_else(none) }
+    }
+
+    /// The same for its mode.
+    ///
+    /// # Errors
+    /// As [`Self::config`].
+    pub fn mode(&self, subject: Option<&str>, with_defaults: bool) -> Result<Mode, RegistryError> {
+        subject.map(|name| self.admit(name)).transpose()?;
+        match subject.filter(|name| !with_defaults && !self.registry.modes.contains_key(&Some((*name).to_owned()))) {
+            Some(name) => Err(Code::NoMode.because(format_args!("`{name}` has no mode of its own"))),
+            None => Ok(self.registry.mode_of(subject)),
+        }
+    }
+
+    fn admit_with_references(&self, asked: &Registration) -> Result<(), RegistryError> {
+        self.admit(&asked.subject)?;
+        asked.definition.references.iter().try_for_each(|it| self.admit(&it.target.subject))
+    }
+
+    /// The version of the subject that has this schema. This can take long.
+    ///
+    /// # Errors
+    /// When there is none, or the schema is invalid.
+    pub fn look_up(&self, asked: &Registration, with_deleted: bool) -> Result<Entry, RegistryError> {
+        self.admit_with_references(asked)?;
+        self.version(&asked.subject, None, with_deleted)?;
+        let found = self.registry.version_with(asked, &self.registry.candidate(&asked.definition)?, with_deleted);
+        found.ok_or_else(|| {
+            self.missing(Code::NoSchema.because(format_args!("`{}` does not have this schema", asked.subject)))
+        })
+    }
+
+    /// Why the subject would refuse this schema. `only` is the one version to compare it with. This can take long.
+    ///
+    /// # Errors
+    /// When the schema is invalid.
+    pub fn conflicts(&self, asked: &Registration, only: Option<Entry>) -> Result<Vec<String>, RegistryError> {
+        self.admit_with_references(asked)?;
+        let candidate = self.registry.candidate(&asked.definition)?;
+        if only.is_none() && self.registry.version_with(asked, &candidate, false).is_some() {
+            return Ok(Vec::new());
+        }
+        self.registry.conflicts(&asked.subject, &candidate.schema, only)
+    }
+
+    /// A schema that the client has got from this view, with its references.
+    ///
+    /// # Errors
+    /// When a reference is lost.
+    pub fn bundle(&self, definition: &SchemaDefinition) -> Result<Bundle, RegistryError> {
+        self.registry.bundle(definition.clone())
+    }
+}
+
+impl fmt::Debug for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("View").finish_non_exhaustive()
+    }
+}

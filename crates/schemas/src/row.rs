@@ -1,0 +1,258 @@
+//! A row of JSON on its way into a schema. Numbers keep their digits.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use base64::Engine;
+use base64::alphabet::{Alphabet, STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::limits::DEPTH_MAX;
+use crate::misfit::Misfit;
+use crate::numbers::is_special_float;
+
+/// Protobuf's JSON takes both alphabets, with or without padding.
+static BASE64: [GeneralPurpose; 2] = [any_padding(&STANDARD), any_padding(&URL_SAFE)];
+
+const fn any_padding(alphabet: &Alphabet) -> GeneralPurpose {
+    GeneralPurpose::new(alphabet, GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent))
+}
+
+/// How rows are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RowRules {
+    /// Whether they come from CSV, with each field as text or null. The schema then gives the types, and a column
+    /// `a.b` fills a nested field.
+    pub is_csv: bool,
+    /// The decimal sign of that CSV. `None` = it is not known, so `1.234` could mean two numbers.
+    pub decimal_sign: Option<u8>,
+    /// Whether a field that the schema lacks is left out. Otherwise its row is bad.
+    pub drops_extra: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cell<'a> {
+    Null,
+    Flag(bool),
+    Number(&'a str),
+    Text(Cow<'a, str>),
+    List(Vec<Cell<'a>>),
+    Object(Vec<Member<'a>>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Member<'a> {
+    pub(crate) name: Cow<'a, str>,
+    pub(crate) cell: Cell<'a>,
+}
+
+impl<'a> Cell<'a> {
+    pub(crate) fn parse(json: &'a str) -> Result<Self, Misfit> {
+        let json = json.trim_ascii();
+        let is_checked_later = json.starts_with(['{', '[']);
+        Self::of(if is_checked_later { json } else { from_json::<&RawValue>(json)?.get() }, 0)
+    }
+
+    fn of(json: &'a str, depth: usize) -> Result<Self, Misfit> {
+        Ok(match json.as_bytes().first() {
+            _ if depth > DEPTH_MAX => return Err(Misfit::too_deep()),
+            Some(b'{') => {
+                let member = |(Text(name), raw): (Text<'a>, &'a RawValue)| {
+                    Ok(Member { name, cell: Self::of(raw.get(), depth + 1)? })
+                };
+                Self::Object(from_json::<RawMembers<'_>>(json)?.0.into_iter().map(member).collect::<Result<_, _>>()?)
+            }
+            Some(b'[') => {
+                let items = from_json::<Vec<&RawValue>>(json)?.into_iter();
+                Self::List(items.map(|raw| Self::of(raw.get(), depth + 1)).collect::<Result<_, _>>()?)
+            }
+            Some(b'"') if !json.contains('\\') => Self::Text(Cow::Borrowed(&json[1..json.len() - 1])),
+            Some(b'"') => Self::Text(Cow::Owned(from_json(json)?)),
+            Some(b'n') => Self::Null,
+            Some(first @ (b't' | b'f')) => Self::Flag(*first == b't'),
+            _ => Self::Number(json),
+        })
+    }
+
+    /// Turns the columns `a.b` and `a.c` into the object `a`. Names for which `is_field` holds keep their dots.
+    pub(crate) fn nested(self, is_field: &dyn Fn(&str) -> bool) -> Result<Self, Misfit> {
+        let Self::Object(members) = self else { return Ok(self) };
+        let is_path = |it: &Member<'_>| it.name.contains('.') && !is_field(&it.name);
+        if !members.iter().any(is_path) {
+            return Ok(Self::Object(members));
+        }
+        let (mut flat, mut groups) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        for member in members {
+            match member.name.split_once('.').filter(|_| is_path(&member)) {
+                Some((_, rest)) if rest.matches('.').count() >= DEPTH_MAX => return Err(Misfit::too_deep()),
+                Some((first, rest)) => {
+                    let inner = Member { name: rest.to_owned().into(), cell: member.cell };
+                    groups.entry(first.to_owned()).or_default().push(inner);
+                }
+                None => flat.push(member),
+            }
+        }
+        for (name, inner) in groups {
+            flat.push(Member { name: name.into(), cell: Self::Object(inner).nested(&|_| false)? });
+        }
+        Ok(Self::Object(flat))
+    }
+
+    /// Whether the columns of CSV that make it are all empty.
+    pub(crate) fn is_blank(&self) -> bool {
+        match self {
+            Self::Null => true,
+            Self::Text(text) => text.is_empty(),
+            Self::Object(members) => members.iter().all(|it| it.cell.is_blank()),
+            Self::Flag(_) | Self::Number(_) | Self::List(_) => false,
+        }
+    }
+
+    pub(crate) fn is_not(&self, wanted: impl fmt::Display) -> Misfit {
+        let found = match self {
+            Self::Null => "null",
+            Self::Flag(_) => "a boolean",
+            Self::Number(_) => "a number",
+            Self::Text(_) => "a string",
+            Self::List(_) => "an array",
+            Self::Object(_) => "an object",
+        };
+        Misfit::expected(wanted, found)
+    }
+
+    pub(crate) fn text(&self) -> Result<&str, Misfit> {
+        if let Self::Text(text) = self { Ok(text) } else { Err(self.is_not("a string")) }
+    }
+
+    pub(crate) fn bytes(&self) -> Result<Vec<u8>, Misfit> {
+        let text = self.text()?;
+        BASE64.iter().find_map(|it| it.decode(text).ok()).ok_or_else(|| Misfit::expected("base64", "other text"))
+    }
+
+    pub(crate) fn write(&self, json: &mut Vec<u8>) {
+        match self {
+            Self::Null => json.extend_from_slice(b"null"),
+            Self::Flag(flag) => write_json(flag, json),
+            Self::Number(digits) => json.extend_from_slice(digits.as_bytes()),
+            Self::Text(text) => write_json(text, json),
+            Self::List(items) => {
+                json.push(b'[');
+                for item in items {
+                    separate(json);
+                    item.write(json);
+                }
+                json.push(b']');
+            }
+            Self::Object(members) => {
+                json.push(b'{');
+                for Member { name, cell } in members {
+                    write_name(name, json);
+                    cell.write(json);
+                }
+                json.push(b'}');
+            }
+        }
+    }
+}
+
+impl RowRules {
+    pub(crate) fn flag(self, cell: &Cell<'_>) -> Result<bool, Misfit> {
+        match cell {
+            Cell::Flag(flag) => Ok(*flag),
+            Cell::Text(text) if self.is_csv && text.trim_ascii().eq_ignore_ascii_case("true") => Ok(true),
+            Cell::Text(text) if self.is_csv && text.trim_ascii().eq_ignore_ascii_case("false") => Ok(false),
+            _ => Err(cell.is_not("`true` or `false`")),
+        }
+    }
+
+    /// The text of a number, with a point as its decimal sign. With `takes_text`, it may be a JSON string.
+    pub(crate) fn digits<'a>(self, cell: &'a Cell<'_>, takes_text: bool) -> Result<Cow<'a, str>, Misfit> {
+        let text = match cell {
+            Cell::Number(digits) => return Ok(Cow::Borrowed(digits)),
+            Cell::Text(text) if self.is_csv => text.trim_ascii(),
+            Cell::Text(text) if takes_text || is_special_float(text) => return Ok(Cow::Borrowed(text)),
+            _ => return Err(cell.is_not("a number")),
+        };
+        match text.bytes().find(|it| matches!(it, b'.' | b',')) {
+            Some(sign) if Some(sign) != self.decimal_sign => {
+                Err(Misfit::new("expected a number with the file's decimal sign: name it with the option `decimal`"))
+            }
+            Some(b',') => Ok(Cow::Owned(text.replace(',', "."))),
+            _ => Ok(Cow::Borrowed(text)),
+        }
+    }
+
+    /// The array or object that a field of CSV has as JSON.
+    pub(crate) fn embedded<'a>(self, cell: &'a Cell<'_>) -> Option<Cell<'a>> {
+        match cell {
+            Cell::Text(text) if self.is_csv && text.starts_with(['[', '{']) => Cell::parse(text).ok(),
+            _ => None,
+        }
+    }
+
+    /// The rules for such JSON.
+    pub(crate) fn of_embedded(self) -> Self {
+        Self { is_csv: false, ..self }
+    }
+
+    pub(crate) fn extra(self, name: &str) -> Result<(), Misfit> {
+        let unknown =
+            || Misfit::new("the schema has no such field: the option `extra=drop` leaves it out").within(name);
+        if self.drops_extra { Ok(()) } else { Err(unknown()) }
+    }
+}
+
+pub(crate) fn given_twice(name: &str) -> Misfit {
+    Misfit::new("it is given twice").within(name)
+}
+
+pub(crate) fn write_json(value: &(impl serde::Serialize + ?Sized), json: &mut Vec<u8>) {
+    serde_json::to_writer(json, value).expect("texts and numbers can be written to memory");
+}
+
+/// Writes a comma, unless an array or object has just begun.
+pub(crate) fn separate(json: &mut Vec<u8>) {
+    if !matches!(json.last(), Some(b'{' | b'[')) {
+        json.push(b',');
+    }
+}
+
+pub(crate) fn write_name(name: &str, json: &mut Vec<u8>) {
+    separate(json);
+    write_json(name, json);
+    json.push(b':');
+}
+
+fn from_json<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Misfit> {
+    serde_json::from_str(json).map_err(Misfit::no_json)
+}
+
+#[derive(serde::Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+/// The members of an object in their order, also those with the same name.
+struct RawMembers<'a>(Vec<(Text<'a>, &'a RawValue)>);
+
+impl<'a> Deserialize<'a> for RawMembers<'a> {
+    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for RawMembers<'a> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}

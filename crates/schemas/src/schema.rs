@@ -1,0 +1,172 @@
+//! A compiled schema of any language.
+
+use liftbridge_types::SchemaType;
+
+use crate::avro::Avro;
+use crate::bundle::Bundle;
+use crate::comparison::Verdict;
+use crate::input::Input;
+use crate::json::JsonSchema;
+use crate::misfit::{InvalidSchema, Misfit};
+use crate::protobuf::Protobuf;
+use crate::row::{Cell, RowRules};
+
+/// An estimate of the memory for each byte of a schema's text, and for any schema.
+const MEMORY_PER_BYTE: usize = 12;
+const MEMORY_BYTES_MIN: usize = 16 * 1024;
+
+/// A schema with all that it refers to.
+#[derive(Debug)]
+pub struct Schema {
+    language: Language,
+    memory_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Language {
+    Avro(Avro),
+    Protobuf(Protobuf),
+    Json(Box<JsonSchema>),
+}
+
+/// One of the messages of a Protobuf file. Avro and JSON Schema have only one type of record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecordType(pub(crate) usize);
+
+/// The texts that stand for a schema.
+#[derive(Debug)]
+pub(crate) struct Forms {
+    /// What the registry gives back.
+    pub(crate) stored: String,
+    /// Equal for two spellings of the same schema.
+    pub(crate) canonical: String,
+    /// Also equal if only the order of fields, imports or keys differs.
+    pub(crate) normalized: String,
+}
+
+impl Schema {
+    /// Compiles a schema whose references are all there. This can take long.
+    ///
+    /// # Errors
+    /// When it is invalid, or exceeds a limit.
+    pub fn compile(bundle: &Bundle) -> Result<Self, InvalidSchema> {
+        let (text, imports) = (&bundle.own().text, bundle.imports()?);
+        let language = match bundle.own().schema_type {
+            SchemaType::Protobuf => Language::Protobuf(Protobuf::compile(text, &imports)?),
+            SchemaType::Json => Language::Json(Box::new(JsonSchema::compile(text, &imports)?)),
+            _ => Language::Avro(Avro::compile(text, &imports)?),
+        };
+        Ok(Self { language, memory_bytes: MEMORY_BYTES_MIN + MEMORY_PER_BYTE * bundle.bytes() })
+    }
+
+    /// Its language.
+    pub fn schema_type(&self) -> SchemaType {
+        match self.language {
+            Language::Avro(_) => SchemaType::Avro,
+            Language::Protobuf(_) => SchemaType::Protobuf,
+            Language::Json(_) => SchemaType::Json,
+        }
+    }
+
+    /// An estimate.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// `text` is the one that it was compiled from.
+    pub(crate) fn forms(&self, text: &str) -> Forms {
+        match &self.language {
+            Language::Avro(avro) => avro.forms(),
+            Language::Protobuf(file) => file.forms(text),
+            Language::Json(json) => json.forms(text),
+        }
+    }
+
+    /// A Protobuf file as a `FileDescriptorProto` in base64.
+    pub fn serialized(&self) -> Option<String> {
+        if let Language::Protobuf(file) = &self.language { Some(file.serialized()) } else { None }
+    }
+
+    /// Whether it reads all values of `writer`. `is_lenient` lets a JSON Schema add properties to an open object.
+    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
+        match (&self.language, &writer.language) {
+            (Language::Avro(reader), Language::Avro(writer)) => reader.reads(writer),
+            (Language::Protobuf(reader), Language::Protobuf(writer)) => Ok(reader.reads(writer)),
+            (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, is_lenient),
+            _ => Ok(Err(Misfit::expected(self.schema_type().name(), writer.schema_type().name()))),
+        }
+    }
+
+    /// The Protobuf message with this name. `None` = the first one.
+    ///
+    /// # Errors
+    /// When the file has no such message.
+    pub fn record_named(&self, name: Option<&str>) -> Result<RecordType, Misfit> {
+        match &self.language {
+            Language::Protobuf(file) => file.message_named(name),
+            _ if name.is_none_or(|name| name == self.record_name(RecordType(0))) => Ok(RecordType(0)),
+            _ => Err(Misfit::new("the record has another name")),
+        }
+    }
+
+    /// Reads what follows the id of a schema: for Protobuf, the path to the message.
+    #[inline]
+    pub(crate) fn read_record_type(&self, input: &mut Input<'_>) -> Result<RecordType, Misfit> {
+        if let Language::Protobuf(file) = &self.language { file.read_path(input) } else { Ok(RecordType(0)) }
+    }
+
+    pub(crate) fn write_record_type(&self, record: RecordType, bytes: &mut Vec<u8>) {
+        if let Language::Protobuf(file) = &self.language {
+            file.write_path(record, bytes);
+        }
+    }
+
+    /// The full name of an Avro type or a Protobuf message, or the `title` of a JSON Schema.
+    pub(crate) fn record_name(&self, record: RecordType) -> &str {
+        match &self.language {
+            Language::Avro(avro) => avro.name(),
+            Language::Protobuf(file) => file.message_name(record),
+            Language::Json(json) => json.title(),
+        }
+    }
+
+    /// Checks a value without its id.
+    ///
+    /// # Errors
+    /// The first field that does not fit.
+    #[inline]
+    pub fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Misfit> {
+        match &self.language {
+            Language::Avro(avro) => avro.check(value),
+            Language::Protobuf(file) => file.check(record, value),
+            Language::Json(json) => json.check(value),
+        }
+    }
+
+    /// A value without its id, as one line of JSON.
+    ///
+    /// # Errors
+    /// When it does not fit, or its JSON is too large.
+    pub fn decode(&self, record: RecordType, value: &[u8]) -> Result<String, Misfit> {
+        let json = match &self.language {
+            Language::Avro(avro) => avro.decode(value)?,
+            Language::Protobuf(file) => file.decode(record, value)?,
+            Language::Json(_) => JsonSchema::decode(value)?,
+        };
+        String::from_utf8(json).map_err(|_| Misfit::new("the text is not UTF-8"))
+    }
+
+    /// Appends the value for a row of JSON, without an id.
+    ///
+    /// # Errors
+    /// When the row does not fit, or one of its values would change.
+    pub fn encode(&self, record: RecordType, row: &str, rules: RowRules, value: &mut Vec<u8>) -> Result<(), Misfit> {
+        let is_field = |name: &str| matches!(&self.language, Language::Json(json) if json.has_property(name));
+        let row = if rules.is_csv { Cell::parse(row)?.nested(&is_field)? } else { Cell::parse(row)? };
+        match &self.language {
+            Language::Avro(avro) => avro.encode(&row, rules, value),
+            Language::Protobuf(file) => file.encode(record, &row, rules, value),
+            Language::Json(json) => json.encode(&row, rules, value),
+        }
+    }
+}

@@ -22,6 +22,7 @@ fn generate(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "liftbridge/v1/archive.proto",
         "liftbridge/v1/transactions.proto",
         "liftbridge/v1/queues.proto",
+        "liftbridge/v1/schemas.proto",
     ];
     let mut ours = protox::compile(files, [env!("CARGO_MANIFEST_DIR")])?;
     let mut api = ours.clone();

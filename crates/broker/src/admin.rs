@@ -16,6 +16,7 @@ mod prefer_leader;
 mod producer_names;
 mod queue_metrics;
 mod report;
+mod schema_metrics;
 mod storage_troubles;
 mod transactions;
 mod trim_partition;
@@ -32,4 +33,5 @@ pub use operations::{
 };
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
+pub(crate) use schema_metrics::REGISTRY_SECONDS;
 pub use transactions::HoldingTransaction;

@@ -60,6 +60,8 @@ rooms! {
     transactions: TransactionCalls;
     /// What members and operators of queues ask of a broker.
     queues: QueueCalls;
+    /// The registry of schemas, and what doors need to encode and decode.
+    schemas: SchemaCalls;
     /// What only the Kafka listener asks of a broker.
     kafka: KafkaCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.

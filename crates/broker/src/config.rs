@@ -88,6 +88,8 @@ pub struct BrokerConfig {
     pub kafka_groups: liftbridge_groups::kafka::GroupRules,
     /// The memory for all states of queues.
     pub queues_bytes_max: u64,
+    /// The registry of schemas.
+    pub schemas: crate::SchemasConfig,
     /// The limits of transactions.
     pub transactions: liftbridge_transactions::Rules,
     /// How cluster events are published as activity; `None` = they are not.
@@ -133,6 +135,7 @@ impl BrokerConfig {
             cursors: CursorsConfig::default(),
             kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
             queues_bytes_max: 64 * 1024 * 1024,
+            schemas: crate::SchemasConfig::default(),
             transactions: liftbridge_transactions::Rules::default(),
             activity: None,
             stream_metrics: StreamMetrics::default(),

@@ -12,8 +12,10 @@
 //! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
 //! | `keepers`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
+//! | `schema_state` | the copy of the registry, and compiled schemas |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
+//! | `schemas` | the registry, and the checks of messages; it reads and writes `__schemas` like a client |
 //! | `publish` | from a publish request to the partitions that store it |
 //! | `own_streams` | what the servers write to their own streams |
 //! | `transactions` | the way to their coordinators, votes, markers, and the repair of those that hang |
@@ -57,6 +59,8 @@ mod read;
 mod reports;
 mod requests;
 mod rules;
+mod schema_state;
+mod schemas;
 mod simulation;
 mod start;
 mod streams;
@@ -81,7 +85,7 @@ pub use archive_access::ArchiveConfig;
 pub use audience::{AckInbox, Announced, Audience, InboxAcks};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, OwnStreamCalls,
-    PublishCalls, QueueCalls, ReadCalls, StreamCalls, TransactionCalls,
+    PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
@@ -108,12 +112,13 @@ pub use liftbridge_groups::members::{
 pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_partition::{
-    AckRefusal, Acked, BatchDelivery, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier, Delivery, Duplicate,
-    ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MetadataUnavailable, NoMajority,
-    PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits, ProducersQuery, ProducersReport,
-    Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches, ReadFailure, Refusals, ReplyQueue,
-    ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
-    SyncRules, Writer, record_bytes, record_copy, record_memory_bytes, topic_config,
+    AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
+    Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange,
+    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
+    ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
+    ReadFailure, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics,
+    StreamPolicy, SubscribeError, SubscriptionEnd, SyncRules, Writer, record_bytes, record_copy, record_memory_bytes,
+    topic_config,
 };
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
@@ -138,6 +143,8 @@ pub use requests::{
     SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
+pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};
+pub use schemas::{ChangeSchemas, Checked, Decoding, Intake, SubjectVersions};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 // The parts of a `Delivery`, for crates that do not depend on the commit log.

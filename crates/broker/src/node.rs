@@ -60,6 +60,7 @@ pub(crate) struct Node {
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
     pub(crate) queues: LedQueues,
+    pub(crate) schemas: crate::schema_state::SchemaState,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,

@@ -12,6 +12,7 @@ mod forwarding;
 mod joining;
 mod late_relay;
 mod listeners;
+mod parking;
 mod producer_ids;
 mod producers;
 mod publish_one;

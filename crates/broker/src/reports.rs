@@ -24,6 +24,8 @@ pub struct ServerReport {
     pub disk_size_bytes: Option<u64>,
     /// What is wrong with its storage, one line each. No line names a stream.
     pub troubles: Vec<String>,
+    /// Its setting `schemas.registry`. Empty for a release without schemas.
+    pub schema_registry: String,
     /// Its traffic, one entry for each [`RATE_INTERVAL`], oldest first. This and the rest is sent only on request.
     pub rates: Vec<TrafficRates>,
     /// The streams of which it leads partitions with messages.

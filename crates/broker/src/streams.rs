@@ -10,6 +10,7 @@ mod local_streams;
 mod relay_queue;
 mod replicate;
 mod resume_flag;
+mod schema_rules;
 mod subjects;
 mod target;
 
@@ -25,5 +26,6 @@ pub(crate) use local_replicas::{LocalReplicas, replica_assignment};
 pub(crate) use local_streams::{Entering, LocalPartition, LocalStream, LocalStreams, Purpose, ReplicaAssignment};
 pub(crate) use relay_queue::{LateRelay, Stored};
 pub(crate) use resume_flag::ResumeAll;
+pub(crate) use schema_rules::{CheckResult, SchemaRules};
 pub(crate) use subjects::{Attachment, Served, Subjects};
 pub(crate) use target::Target;

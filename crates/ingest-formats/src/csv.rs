@@ -280,6 +280,10 @@ impl Syntax for Csv {
         self.is_hurried = true;
     }
 
+    fn decimal_sign(&self) -> Option<u8> {
+        self.columns.as_ref()?.decimal
+    }
+
     fn columns(&self) -> Option<&[String]> {
         self.columns.as_ref().map(|columns| &columns.names[..])
     }

@@ -114,7 +114,7 @@ impl Json {
             return Ok(());
         }
         let written = JsonMessage::parse(text).map_err(Fault::new)?;
-        draft.partition = written.partition;
+        (draft.partition, draft.is_bytes) = (written.partition, !written.has_json());
         let message = written.into_message().map_err(Fault::new)?;
         message.key.inspect(|key| draft.set_key(key));
         draft.value.extend_from_slice(&message.value);

@@ -42,6 +42,10 @@ pub struct JsonMessage<'a> {
     _offset: Option<IgnoredAny>,
     #[serde(rename = "timestamp")]
     _timestamp: Option<IgnoredAny>,
+    #[serde(rename = "schema_id")]
+    _schema_id: Option<IgnoredAny>,
+    #[serde(rename = "decode_error")]
+    _decode_error: Option<IgnoredAny>,
     #[serde(rename = "subject")]
     _subject: Option<IgnoredAny>,
     #[serde(rename = "reply_subject")]
@@ -62,6 +66,11 @@ impl<'a> JsonMessage<'a> {
             return Err("a message must be an object".to_owned());
         }
         serde_json::from_str(json).map_err(|error| without_place(&error))
+    }
+
+    /// Whether its value is given as `json`.
+    pub fn has_json(&self) -> bool {
+        self.json.is_some()
     }
 
     /// The message. An empty key is no key, as in the gRPC API.

@@ -35,6 +35,7 @@ mod msgpack;
 mod options;
 mod parser;
 mod plain;
+mod row_encoder;
 mod syntax;
 #[cfg(test)]
 mod testing;
@@ -53,6 +54,7 @@ pub use json_text::write_text as write_json_text;
 pub use line_protocol::{LineProtocolOptions, Precision};
 pub use options::{Layout, Options};
 pub use parser::{FORMAT_HEADER, Parser, Row, TIMESTAMP_HEADER};
+pub use row_encoder::{JsonRow, RowEncoder, RowFault};
 pub use text_decoder::Charset;
 
 /// The most bytes of a body that must be held whole: MessagePack columns, and Snappy.

@@ -13,6 +13,7 @@ use crate::line_protocol::LineProtocol;
 use crate::msgpack::{Columns, Rows};
 use crate::options::{Layout, Options};
 use crate::plain::{Lines, Whole};
+use crate::row_encoder::{JsonRow, RowEncoder, RowFault};
 use crate::syntax::{Draft, Input, Step, Syntax};
 use crate::text_decoder::{SIGNATURE_BYTES, TextDecoder, why_no_text};
 
@@ -41,6 +42,7 @@ pub struct Parser {
     /// `None` for a binary format.
     decoder: Option<TextDecoder>,
     key_field: Option<String>,
+    encoder: Option<RowEncoder>,
     headers: Vec<Header>,
     message_bytes_max: usize,
     input: Vec<u8>,
@@ -111,6 +113,7 @@ impl Parser {
             syntax,
             decoder,
             key_field,
+            encoder: None,
             headers,
             message_bytes_max,
             input: Vec::new(),
@@ -127,6 +130,12 @@ impl Parser {
             draft: Draft::default(),
             block: BytesMut::new(),
         }
+    }
+
+    /// The same parser, which gives each row of JSON to `encoder`.
+    #[must_use]
+    pub fn encoding(self, encoder: Option<RowEncoder>) -> Self {
+        Self { encoder, ..self }
     }
 
     /// Adds the next bytes of the body.
@@ -277,6 +286,11 @@ impl Parser {
             let key = key_field::find(&draft.value, name).map_err(|fault| fault.in_column(name.as_bytes()))?;
             draft.key.extend_from_slice(key.as_bytes());
             draft.has_key = true;
+        }
+        if let Some(encode) = self.encoder.as_mut().filter(|_| !draft.is_bytes) {
+            let decimal_sign = self.syntax.decimal_sign();
+            let encoded = encode(JsonRow { value: &mut draft.value, headers: &mut draft.headers, decimal_sign });
+            encoded.map_err(|RowFault { column, reason }| Fault { column, ..Fault::new(reason) })?;
         }
         // Blocks grow with the body, so that a small request holds little memory.
         let block_bytes = self.input.len().min(BLOCK_BYTES_MAX);

@@ -19,6 +19,8 @@ pub(crate) struct Draft {
     pub(crate) key: Vec<u8>,
     pub(crate) has_key: bool,
     pub(crate) value: Vec<u8>,
+    /// Whether the sender has given the value as text or bytes, in a format that usually makes JSON.
+    pub(crate) is_bytes: bool,
     /// The time that the row has beside its value, in nanoseconds since 1970.
     pub(crate) timestamp: Option<i64>,
     pub(crate) headers: Vec<Header>,
@@ -30,7 +32,7 @@ impl Draft {
         self.key.clear();
         self.value.clear();
         self.headers.clear();
-        (self.has_key, self.timestamp, self.partition) = (false, None, None);
+        (self.has_key, self.is_bytes, self.timestamp, self.partition) = (false, false, None, None);
     }
 
     pub(crate) fn set_key(&mut self, key: &[u8]) {
@@ -93,6 +95,11 @@ pub(crate) trait Syntax: Send + Sync {
     /// How many cells of an export have kept what looks like a mark.
     fn kept_mark_count(&self) -> u64 {
         0
+    }
+
+    /// The decimal sign of CSV, if it is known.
+    fn decimal_sign(&self) -> Option<u8> {
+        None
     }
 
     /// The names of the columns, for a format that has a header row.

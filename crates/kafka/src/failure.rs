@@ -24,7 +24,14 @@ pub(crate) struct Failure {
     pub(crate) code: Code,
     pub(crate) text: Option<String>,
     /// The records for which a batch was refused.
-    pub(crate) records: Vec<KafkaBatchError>,
+    pub(crate) records: Vec<BadRecord>,
+}
+
+/// A record by its position in its batch, and what is wrong with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BadRecord {
+    pub(crate) index: u32,
+    pub(crate) text: String,
 }
 
 impl Failure {
@@ -206,7 +213,20 @@ impl From<KafkaRefusal> for Failure {
             KafkaRefusal::BatchTooLarge { .. } => Self::new(Code::MESSAGE_TOO_LARGE, refusal),
             KafkaRefusal::Expanded(_) => Self::new(Code::INVALID_RECORD, refusal),
             KafkaRefusal::Message(message) => Self { text: Some(message.to_string()), ..message.refusal.into() },
-            KafkaRefusal::Records { first, offences } => Self { records: offences, ..first.into() },
+            KafkaRefusal::Records { first, offences } => {
+                let named = |it: &KafkaBatchError| Some(BadRecord { index: it.record_index()?, text: it.to_string() });
+                Self { records: offences.iter().filter_map(named).collect(), ..first.into() }
+            }
+            KafkaRefusal::Schema(ref refused) => {
+                let misfits = refused.iter().filter(|it| matches!(it.refusal, PublishError::Schema { .. }));
+                let records =
+                    Vec::from_iter(misfits.map(|it| BadRecord { index: it.index, text: it.refusal.to_string() }));
+                match records.first() {
+                    Some(first) => Self { text: Some(first.text.clone()), code: Code::INVALID_RECORD, records },
+                    // The registry does not answer. Every producer sends its batch again after this code.
+                    None => Self::new(Code::REQUEST_TIMED_OUT, &refusal),
+                }
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, QUEUES_LEVEL};
+use crate::command::{Command, SCHEMAS_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -23,7 +23,7 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Produc
 /// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
 /// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
 /// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
-pub const FEATURE_LEVEL: u32 = QUEUES_LEVEL;
+pub const FEATURE_LEVEL: u32 = SCHEMAS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;

@@ -48,6 +48,9 @@ pub const CONSUMER_GROUPS_LEVEL: u32 = 12;
 /// The feature level from which a cluster may have queues.
 pub const QUEUES_LEVEL: u32 = 13;
 
+/// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
+pub const SCHEMAS_LEVEL: u32 = 14;
+
 /// The most queues of a cluster.
 pub const QUEUES_MAX: u32 = 10_000;
 
@@ -142,6 +145,15 @@ impl Command {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
             Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
+            Self::CreateStream(CreateStream { overrides, .. })
+            | Self::AlterStream(AlterStream { changes: overrides, .. })
+                if overrides
+                    .topic_configs
+                    .iter()
+                    .any(|(name, _)| liftbridge_types::SchemaSettings::has_config(name)) =>
+            {
+                SCHEMAS_LEVEL
+            }
             Self::Archive(_) => ARCHIVE_LEVEL,
             _ if archive::names_archive(self) => ARCHIVE_LEVEL,
             Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,

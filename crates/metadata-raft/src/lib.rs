@@ -58,8 +58,8 @@ pub use command::{
     GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
     OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
     PartitionName, PauseStream, PreferLeader, QUEUES_LEVEL, QUEUES_MAX, RegisterBroker, ReleaseProducerNames,
-    RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SetMaintenance, SetReadonly, SetReplicaCount,
-    TRANSACTIONS_LEVEL, TrimPartition,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly,
+    SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

@@ -66,6 +66,8 @@ pub struct StorageTroubles {
     pub transaction_trouble: Option<String>,
     /// Queues whose failed messages cannot be copied.
     pub queue_trouble: Option<String>,
+    /// What is wrong with the registry of schemas.
+    pub schema_trouble: Option<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

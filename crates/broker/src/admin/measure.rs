@@ -47,7 +47,9 @@ impl AdminCalls<'_> {
             show_lags(&measured);
             let loads = Arc::clone(&self.node.queues.measured.lock());
             super::queue_metrics::show_queues(&loads);
+            super::schema_metrics::show_checks(self.node);
         }
+        super::schema_metrics::show_registry(self.node);
         let feature_level = replicas.member.metadata.state().feature_level();
         show_server(&*replicas.volume, feature_level);
     }

@@ -58,6 +58,7 @@ impl AdminCalls<'_> {
             disk_free_bytes: replicas.volume.free_bytes(),
             disk_size_bytes: replicas.volume.size_bytes(),
             troubles: self.troubles(),
+            schema_registry: self.node.schemas.config.source.name().to_owned(),
             rates: histories.traffic.lock().rates.iter().copied().collect(),
             ..ServerReport::default()
         };
@@ -97,6 +98,7 @@ impl AdminCalls<'_> {
             .chain(storage.full_tables)
             .chain(storage.transaction_trouble)
             .chain(storage.queue_trouble)
+            .chain(storage.schema_trouble)
             .chain(of_archive)
             .collect()
     }

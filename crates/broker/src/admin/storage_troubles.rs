@@ -43,6 +43,7 @@ impl Node {
             full_tables: self.shared_tables.lines(),
             transaction_trouble: self.transaction_trouble(),
             queue_trouble: self.queues.trouble(),
+            schema_trouble: self.schema_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
             offline_count,

@@ -116,7 +116,7 @@ impl Node {
         for batch in batches {
             let copy =
                 StreamPolicy::check_inflow(&batch).map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
-            let published = publisher.publish(copy, None).await;
+            let published = publisher.publish(crate::schemas::Checked::exempt(copy), None).await;
             outcomes.push(published.map_err(|error| unavailable(&error))?.outcome);
         }
         for outcome in outcomes {

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use crate::broker::{Broker, OwnStreamCalls};
 use crate::node::Node;
 use crate::publish::Burst;
+use crate::schemas::Checked;
 use crate::streams::{CURSORS, InternalStream, LocalPartition, LocalStream};
 
 impl OwnStreamCalls<'_> {
@@ -97,7 +98,12 @@ impl LedLog for OwnLog {
                     let (reply, outcome) = PublishReply::one();
                     outcomes.push(outcome);
                     burst.push(
-                        Publish::new(Arc::clone(&stream), route.partition.to_wire(), message, AckPolicy::All),
+                        Checked::exempt(Publish::new(
+                            Arc::clone(&stream),
+                            route.partition.to_wire(),
+                            message,
+                            AckPolicy::All,
+                        )),
                         reply,
                     );
                 }
@@ -117,7 +123,7 @@ impl LedLog for OwnLog {
             let request = Publish::new(route.stream.as_str().into(), route.partition.to_wire(), first, AckPolicy::All);
             let rest = (messages.len() > 0).then(|| messages.collect());
             let (broker, (reply, outcome)) = (self.node.upgrade().map(Broker::of), PublishReply::one());
-            let burst = Burst::of(None, Publish { rest, is_from_server: true, ..request }, reply);
+            let burst = Burst::of(None, Checked::exempt(Publish { rest, is_from_server: true, ..request }), reply);
             burst.hand_over(&broker.ok_or(PublishError::Closed)?, &self.partition, Some(self.epoch)).await;
             outcome.await.unwrap_or(Err(PublishError::Closed)).map(drop)
         })

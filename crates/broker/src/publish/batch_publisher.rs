@@ -5,19 +5,25 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BatchRole, EncodedBatch};
 use liftbridge_partition::{
-    BatchOrder, CheckedBatch, Handover, Producer, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy,
-    cost_bytes,
+    BatchOrder, BatchRefusal, CheckedBatch, Handover, KafkaRefusal, Producer, Publish, PublishBatch, PublishError,
+    PublishOutcome, StreamPolicy, Writer, cost_bytes,
 };
-use liftbridge_types::{AckPolicy, Header, Message, Offset, Stamp};
+use liftbridge_types::{AckPolicy, Codec, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
 
 use crate::broker::{Broker, PublishCalls};
 use crate::publish::sent_stamp::SentStamp;
 use crate::requests::AppendBatches;
+use crate::schemas::{Checked, Intake, Walk};
 use crate::streams::{Purpose, Target};
+
+/// How many times its own size a compressed batch is taken to have.
+const USUAL_EXPANSION: usize = 8;
 
 /// Publishes the batches of one client to one partition, in their order. Once one of them is not stored, later ones are
 /// refused.
@@ -66,7 +72,50 @@ impl PublishCalls<'_> {
 }
 
 impl BatchPublisher {
-    /// What the stream accepts now. It checks a batch for [`Self::publish`].
+    /// Checks a batch in the log's own format for [`Self::publish`].
+    ///
+    /// # Errors
+    /// See [`BatchRefusal`].
+    pub async fn check(&self, batch: Bytes, expected: Option<Offset>) -> Result<Checked<CheckedBatch>, BatchRefusal> {
+        let policy = self.policy();
+        let Some(intake) = self.intake() else {
+            return policy.check_batch(batch.into(), expected, |_, _| {}).map(Checked::exempt);
+        };
+        let bytes = EncodedBatch::bytes_to_check(&batch);
+        let read = move |intake: &mut Intake, walk: &mut Walk| {
+            policy.check_batch(batch.to_vec(), expected, |index, content| intake.look(walk, index, content))
+        };
+        intake.check_batch(bytes, read, |mut refused| refused.swap_remove(0).into()).await
+    }
+
+    /// The same for Kafka's format. `now` is in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// See [`KafkaRefusal`].
+    pub async fn check_kafka(
+        &self,
+        batch: &KafkaBatch,
+        writer: Writer,
+        now: i64,
+    ) -> Result<Checked<CheckedBatch>, KafkaRefusal> {
+        let policy = self.policy();
+        let Some(intake) = self.intake() else {
+            return policy.check_kafka(batch, writer, now, |_, _| {}).map(Checked::exempt);
+        };
+        // A compressed batch does not say how large it is.
+        let bytes = batch.wire_bytes() * if batch.head().codec == Codec::None { 1 } else { USUAL_EXPANSION };
+        let batch = batch.clone();
+        let read = move |intake: &mut Intake, walk: &mut Walk| {
+            policy.check_kafka(&batch, writer, now, |index, content| intake.look(walk, index, content))
+        };
+        intake.check_batch(bytes, read, KafkaRefusal::Schema).await
+    }
+
+    fn intake(&self) -> Option<Intake> {
+        Intake::of(&self.broker, &*self.broker.node.replicas.streams.get_by_id(self.target.stream.id)?)
+    }
+
+    /// What the stream accepts now.
     pub fn policy(&self) -> StreamPolicy {
         let Self { broker, target, .. } = self;
         broker.node.replicas.streams.get_by_id(target.stream.id).map_or(target.stream.policy, |stream| stream.policy)
@@ -103,7 +152,12 @@ impl BatchPublisher {
     ///
     /// # Errors
     /// When the partition does not accept batches here. The batch was not stored, and no later one will be.
-    pub async fn publish(&self, checked: CheckedBatch, stamp: Option<Stamp>) -> Result<PublishedBatch, PublishError> {
+    pub async fn publish(
+        &self,
+        checked: Checked<CheckedBatch>,
+        stamp: Option<Stamp>,
+    ) -> Result<PublishedBatch, PublishError> {
+        let checked = checked.into_inner();
         let Self { broker, target, ack_policy, sender, order, tells_others, .. } = self;
         // If the stream was deleted since the last batch, the client looks up its name again: there may be a new one.
         let stream = broker.node.replicas.streams.get_by_id(target.stream.id).ok_or(PublishError::NotLeader)?;

@@ -8,6 +8,7 @@ use liftbridge_partition::{AdmissionPermit, Handover, Publish, PublishError, Pub
 use liftbridge_types::LeaderEpoch;
 
 use crate::broker::Broker;
+use crate::schemas::Checked;
 use crate::streams::{LocalPartition, Purpose};
 
 /// The number of messages after which a burst is handed over, even if more are at hand.
@@ -31,7 +32,7 @@ pub(crate) struct Burst {
 
 impl Burst {
     /// A burst of one message.
-    pub(crate) fn of(owner: Option<&Owner>, request: Publish, reply: PublishReply) -> Self {
+    pub(crate) fn of(owner: Option<&Owner>, request: Checked<Publish>, reply: PublishReply) -> Self {
         let mut burst = Self::default();
         burst.belongs_to(owner);
         burst.push(request, reply);
@@ -46,7 +47,8 @@ impl Burst {
     }
 
     /// Adds a message behind the others. Returns its cost in bytes.
-    pub(crate) fn push(&mut self, request: Publish, reply: PublishReply) -> usize {
+    pub(crate) fn push(&mut self, request: Checked<Publish>, reply: PublishReply) -> usize {
+        let request = request.into_inner();
         let cost = cost_bytes(request.payload_bytes());
         self.cost_bytes = self.cost_bytes.saturating_add(cost);
         self.messages.push((request, reply));

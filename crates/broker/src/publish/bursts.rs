@@ -9,8 +9,10 @@ use liftbridge_types::{LeaderEpoch, Subject};
 
 use crate::broker::Broker;
 use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
+use crate::publish::parking::Parking;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
+use crate::schemas::{Checked, Intake, Unready};
 use crate::streams::LocalPartition;
 
 /// The number of partitions with a burst after which all bursts are handed over.
@@ -22,6 +24,8 @@ pub(crate) struct Bursts {
     broker: Broker,
     /// One entry for each partition. Those without messages are kept to reuse their memory.
     bursts: Vec<PartitionBurst>,
+    /// The partitions whose messages wait for a schema.
+    parked: Vec<Arc<Parking>>,
     message_count: usize,
     cost_bytes: usize,
 }
@@ -34,12 +38,14 @@ struct PartitionBurst {
     /// The only leadership under which the messages may be stored; `None` = any.
     under: Option<LeaderEpoch>,
     messages: Burst,
+    /// Their checks, once they are looked up. `Some(None)` = the stream has none.
+    intake: Option<Option<Intake>>,
 }
 
 impl Bursts {
     /// A collection without messages.
     pub(crate) fn new(broker: Broker) -> Self {
-        Self { broker, bursts: Vec::new(), message_count: 0, cost_bytes: 0 }
+        Self { broker, bursts: Vec::new(), parked: Vec::new(), message_count: 0, cost_bytes: 0 }
     }
 
     /// Takes in a message that was published on the subject `on`. Drops it if the partition does not store messages
@@ -62,7 +68,7 @@ impl Bursts {
             self.bursts.iter().position(|burst| Arc::ptr_eq(&burst.partition, partition) && burst.under == under);
         let position = position.unwrap_or_else(|| {
             let (partition, stream) = (Arc::clone(partition), Arc::from(partition.route().stream.as_str()));
-            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default() });
+            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default(), intake: None });
             self.bursts.len() - 1
         });
         let Some(burst) = self.bursts.get_mut(position) else { return };
@@ -73,9 +79,32 @@ impl Bursts {
         }
         let arrived_on = (partition.subject() != on).then(|| on.clone());
         let publish = message.into_publish(Arc::clone(&burst.stream), partition.route().partition, arrived_on);
-        burst.messages.belongs_to(owner);
-        let cost = burst.messages.push(publish, reply());
         self.message_count += 1;
+        let parked = self.parked.iter().rfind(|it| Arc::ptr_eq(&it.partition, partition) && it.under == under);
+        let unparked = match parked {
+            Some(parked) => parked.add(publish, reply()),
+            None => Some((publish, reply())),
+        };
+        let Some((publish, reply)) = unparked else { return };
+        let checked = match burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition)) {
+            Some(intake) => intake.check_inline(publish),
+            None => Ok(Checked::exempt(publish)),
+        };
+        burst.messages.belongs_to(owner);
+        let cost = match checked {
+            Ok(checked) => burst.messages.push(checked, reply),
+            Err(Unready::Refused(refusal)) => return reply.answer(Err(refusal)),
+            Err(Unready::Waits(publish)) => {
+                let earlier = std::mem::take(&mut burst.messages);
+                return self.parked.push(Parking::begin(
+                    &self.broker,
+                    (partition, under),
+                    earlier,
+                    owner,
+                    (publish, reply),
+                ));
+            }
+        };
         self.cost_bytes = self.cost_bytes.saturating_add(cost);
     }
 
@@ -84,6 +113,7 @@ impl Bursts {
         self.message_count >= BURST_MESSAGES_MAX
             || self.cost_bytes >= BURST_BYTES_MAX
             || self.bursts.len() >= PARTITIONS_MAX
+            || self.parked.iter().any(|parked| parked.is_full())
     }
 
     /// Hands over all bursts. Returns what the sender has to wait for, if anything.
@@ -94,7 +124,8 @@ impl Bursts {
         }
         (self.message_count, self.cost_bytes) = (0, 0);
         let mut late = Vec::new();
-        for PartitionBurst { partition, under, messages, .. } in &mut self.bursts {
+        for PartitionBurst { partition, under, messages, intake, .. } in &mut self.bursts {
+            *intake = None;
             if let Some(messages) = messages.hand_over_now(&self.broker, partition, *under) {
                 late.push((Arc::clone(partition), *under, messages));
             }
@@ -102,13 +133,18 @@ impl Bursts {
         if self.bursts.len() >= PARTITIONS_MAX {
             self.bursts.clear();
         }
-        if late.is_empty() {
+        self.parked.retain(|parked| !parked.is_over());
+        let full = Vec::from_iter(self.parked.iter().filter(|parked| parked.is_full()).cloned());
+        if late.is_empty() && full.is_empty() {
             return None;
         }
         let broker = self.broker.clone();
         Some(Waiting::on(async move {
             for (partition, under, messages) in late {
                 messages.hand_over(&broker, &partition, under).await;
+            }
+            for parked in full {
+                parked.room().await;
             }
         }))
     }

@@ -20,6 +20,7 @@ use crate::publish::burst::Burst;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
+use crate::schemas::Intake;
 use crate::streams::{LocalPartition, LocalStream, Purpose, Target};
 
 /// The expected offset of a message published to a subject, for streams with optimistic concurrency control. The
@@ -52,12 +53,17 @@ impl PublishCalls<'_> {
         if let Err(refusal) = target.admits(Writer::Client, request.ack_policy) {
             return reply.answer(Err(refusal));
         }
-        self.broker.streams().resume_all(&target.stream).await;
         let acks = inbox.and_then(|inbox| self.acks_to(inbox));
         let reply = match &acks {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
+        let checked = match Intake::check(Intake::of(self.broker, &target.stream).as_mut(), request, None).await {
+            Ok(checked) => checked,
+            Err(refusal) => return reply.answer(Err(refusal)),
+        };
+        let request = checked.get();
+        self.broker.streams().resume_all(&target.stream).await;
         let reply = match request.stamp {
             // Other receivers on the subject get nothing, because they could not take it back.
             Some(stamp) if request.is_transactional => {
@@ -67,13 +73,13 @@ impl PublishCalls<'_> {
                 }
             }
             Some(_) if self.node.others(&target).are_none() => reply,
-            Some(_) => self.relay_with_ack((&target, &request), acks, reply).await,
-            None if self.relay(&target, &request, acks.as_ref()).await => {
+            Some(_) => self.relay_with_ack((&target, request), acks, reply).await,
+            None if self.relay(&target, request, acks.as_ref()).await => {
                 PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others)))
             }
             None => reply,
         };
-        Burst::of(owner.as_ref(), request, reply).hand_over(self.broker, &target.partition, None).await;
+        Burst::of(owner.as_ref(), checked, reply).hand_over(self.broker, &target.partition, None).await;
     }
 
     /// Publishes a message that another server forwards. This server does not forward it again. The other server
@@ -189,7 +195,13 @@ impl PublishCalls<'_> {
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = Burst::of(owner, request, reply);
+            let mut burst = match Intake::check(self.intake_of(partition).as_mut(), request, None).await {
+                Ok(checked) => Burst::of(owner, checked, reply),
+                Err(refusal) => {
+                    reply.answer(Err(refusal));
+                    continue;
+                }
+            };
             burst.admit(self.broker, partition, None).await;
             if burst.is_held() {
                 holding.push(Arc::clone(partition));
@@ -198,6 +210,11 @@ impl PublishCalls<'_> {
         for partition in holding {
             self.resume_for_held(partition).await;
         }
+    }
+
+    /// The checks for messages that reach a partition by its subject.
+    pub(super) fn intake_of(self, partition: &LocalPartition) -> Option<Intake> {
+        Intake::of(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?)
     }
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether

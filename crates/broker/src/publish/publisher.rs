@@ -14,6 +14,7 @@ use crate::broker::Broker;
 use crate::publish::burst::Burst;
 use crate::publish::relay::Others;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
+use crate::schemas::{Checked, Intake, Unready};
 use crate::streams::{Purpose, Target};
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused
@@ -56,18 +57,20 @@ pub struct Publisher {
     others: Others,
     /// The producer of these messages, if its stamps have passed the check.
     checked: Option<(ProducerId, ProducerEpoch)>,
+    /// The checks of their schemas, looked up with the partition.
+    intake: Option<Intake>,
     burst: Burst,
 }
 
 impl Publisher {
     /// A publisher without messages.
     pub fn new(broker: Broker) -> Self {
-        Self { broker, target: None, others: Others::default(), checked: None, burst: Burst::default() }
+        Self { broker, target: None, others: Others::default(), checked: None, intake: None, burst: Burst::default() }
     }
 
     /// Takes in a message. Its outcome goes to `reply`, refusals included.
     #[must_use = "the publisher may have to wait"]
-    pub fn publish(&mut self, request: Authorized<Publish>, mut reply: PublishReply) -> Option<Waiting> {
+    pub fn publish(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
         let goes_on = self.target.as_ref().is_some_and(|target| target.is_of(request.request()));
         if !goes_on && let Some(handed_over) = self.hand_over() {
             return Some(self.publish_after(Some(handed_over), request, reply));
@@ -97,11 +100,12 @@ impl Publisher {
             }
             Err(refusal) => return refuse(reply, refusal),
         };
-        if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
-            return refuse(reply, refusal);
-        }
         if is_first {
             self.others = self.broker.node.others(target);
+            self.intake = Intake::of(&self.broker, &target.stream);
+        }
+        if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
+            return refuse(reply, refusal);
         }
         // A message goes alone if its partition is paused, if other streams get it too, or if it resumes other
         // partitions. Messages for a partition that another broker leads stay in the burst: after a leader has
@@ -111,14 +115,41 @@ impl Publisher {
             let handed_over = self.hand_over();
             return Some(self.publish_after(handed_over, request, reply));
         }
+        self.check_and_push(request, reply)
+    }
+
+    /// A message whose check has to wait goes alone, and the later ones wait for it.
+    #[inline]
+    fn check_and_push(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
         self.burst.belongs_to(request.owner());
-        let request = with_owner(request);
-        if self.others.audience && request.stamp.is_some() {
-            reply = self.broker.publishing().announce_with_ack(target, &request, reply);
-        } else if self.others.audience {
-            self.broker.node.announce(target.partition.subject(), &request);
+        if self.intake.is_none() {
+            return self.push(Checked::exempt(with_owner(request)), reply);
         }
-        self.burst.push(request, reply);
+        let owner = request.owner().cloned();
+        match Intake::check_now(self.intake.as_mut(), with_owner(request)) {
+            Ok(checked) => self.push(checked, reply),
+            Err(Unready::Refused(refusal)) => refuse(reply, refusal),
+            Err(Unready::Waits(request)) => {
+                let request = match &owner {
+                    Some(owner) => Authorized::by_gate(request, owner),
+                    None => Authorized::internal(request),
+                };
+                let handed_over = self.hand_over();
+                Some(self.publish_after(handed_over, request, reply))
+            }
+        }
+    }
+
+    #[inline]
+    fn push(&mut self, checked: Checked<Publish>, mut reply: PublishReply) -> Option<Waiting> {
+        let request = checked.get();
+        if let Some(target) = self.target.as_ref().filter(|_| self.others.audience && !request.is_transactional) {
+            match request.stamp {
+                Some(_) => reply = self.broker.publishing().announce_with_ack(target, request, reply),
+                None => self.broker.node.announce(target.partition.subject(), request),
+            }
+        }
+        self.burst.push(checked, reply);
         if self.burst.is_full() { self.hand_over() } else { None }
     }
 
@@ -127,6 +158,7 @@ impl Publisher {
         if self.target.is_none()
             && let Ok(target) = self.target_of(request.request())
         {
+            self.intake = Intake::of(&self.broker, &target.stream);
             self.others = self.broker.node.others(self.target.insert(target));
         }
         let place = self.target.as_ref().zip(request.request().stamp);
@@ -134,9 +166,7 @@ impl Publisher {
             let handed_over = self.hand_over();
             return Some(self.publish_after(handed_over, request, reply));
         }
-        self.burst.belongs_to(request.owner());
-        self.burst.push(with_owner(request), reply);
-        if self.burst.is_full() { self.hand_over() } else { None }
+        self.check_and_push(request, reply)
     }
 
     fn target_of(&self, request: &Publish) -> Result<Target, PublishError> {
@@ -146,7 +176,7 @@ impl Publisher {
     /// Hands over the messages taken in. For the next message the partition is looked up again.
     #[must_use = "the publisher may have to wait"]
     pub fn hand_over(&mut self) -> Option<Waiting> {
-        self.checked = None;
+        (self.checked, self.intake) = (None, None);
         let partition = self.target.take()?.partition;
         let late = self.burst.hand_over_now(&self.broker, &partition, None)?;
         let broker = self.broker.clone();

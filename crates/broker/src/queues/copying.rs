@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::broker::QueueCalls;
 use crate::publish::Burst;
 use crate::queue_state::{Led, LedQueue, Source, Unreadable, Work};
+use crate::schemas::Intake;
 
 /// The most copies that are on their way together, and their most bytes.
 const COPIES_MAX: usize = 256;
@@ -57,19 +58,21 @@ impl QueueCalls<'_> {
         copy: Message,
     ) -> impl Future<Output = Result<(), String>> + use<> {
         let published = match self.check_target(queue, target) {
-            Ok(()) => Ok(self.publish_copy(target, None, copy).await),
+            Ok(()) => Ok(self.publish_copy(target, None, copy, false).await),
             Err(refusal) => Err(refusal),
         };
         async { published?.await }
     }
 
     /// Hands a copy to its partition, which follows from its id unless it is named. The returned future waits for the
-    /// commit. Other receivers on the subject get nothing: a stream could take in its own dead letters.
+    /// commit. Other receivers on the subject get nothing: a stream could take in its own dead letters. A copy
+    /// `returns` if it goes to the stream of its original.
     pub(super) async fn publish_copy(
         self,
         stream: &str,
         partition: Option<PartitionId>,
         copy: Message,
+        returns: bool,
     ) -> impl Future<Output = Result<(), String>> + use<> {
         let header = |name: &[u8]| copy.headers.iter().find(|it| it.name == name).map(|it| it.value.clone());
         let arrived_on = header(SUBJECT_HEADER).and_then(|text| Subject::new(str::from_utf8(&text).ok()?).ok());
@@ -84,8 +87,15 @@ impl QueueCalls<'_> {
             Ok(target) => {
                 let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
                 let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
-                let handing_over = Burst::of(None, request, reply).hand_over(self.broker, &target.partition, None);
-                let _ = timeout(COPY_PATIENCE, handing_over).await;
+                // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
+                let mut intake = Intake::of(self.broker, &target.stream).filter(|_| returns);
+                match Intake::check(intake.as_mut(), request, None).await {
+                    Ok(checked) => {
+                        let burst = Burst::of(None, checked, reply);
+                        let _ = timeout(COPY_PATIENCE, burst.hand_over(self.broker, &target.partition, None)).await;
+                    }
+                    Err(refusal) => reply.answer(Err(refusal)),
+                }
             }
             Err(refusal) => reply.answer(Err(refusal)),
         }

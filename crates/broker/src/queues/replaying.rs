@@ -139,6 +139,7 @@ impl QueueCalls<'_> {
                             &origin.stream,
                             partition,
                             revived(&letter.record, &self.copy_id(queue, &letter)),
+                            true,
                         )
                         .await,
                     );

@@ -106,6 +106,11 @@ impl ReadCalls<'_> {
         // The stream may have been deleted and created again meanwhile.
         is_known().then_some(()).ok_or_else(unknown)?;
         let reader = subscription.reader();
+        let seen = reader.partition().published_state().seen();
+        if stream.as_str() == liftbridge_types::internal_streams::SCHEMAS.name && seen.high_watermark < seen.led_from {
+            // Its readers take what they do not find for absent.
+            return Err(FetchError::unavailable(&"its new leader does not know yet what is committed"));
+        }
         reader.serve_one_request(ReadClient::Unnamed);
         let start = reader.next_offset().unwrap_or_default();
         // A page may have no room for all records of a fetch. So only the next fetch shows that a block is passed.

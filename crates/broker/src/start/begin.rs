@@ -157,6 +157,7 @@ pub(crate) async fn begin_node(
         memberships: Default::default(),
         group_readers: Arc::default(),
         queues: crate::queue_state::LedQueues::new(config.queues_bytes_max),
+        schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
         histories: Histories::default(),
@@ -205,6 +206,7 @@ impl Start {
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
         tokio::spawn(crate::queues::keep_states(Arc::downgrade(&node)));
+        tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
         tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
         tokio::spawn(make_way_when_full(Arc::downgrade(&node)));

@@ -91,6 +91,7 @@ impl LocalReplicas {
             name: stream.name.clone(),
             group: stream.group.clone(),
             policy: self.host.policy(&settings),
+            schemas: super::SchemaRules::of(&stream.name, &settings, before.and_then(|it| it.schemas.as_deref())),
             partitions: known.iter().cloned().chain(stream.numbered_partitions().skip(known.len()).map(open)).collect(),
             settings,
             resuming: tokio::sync::Mutex::new(()),
@@ -113,12 +114,12 @@ impl LocalReplicas {
     /// Makes an opened stream known, or its new partitions: from now on clients can publish to them and read them.
     pub(crate) fn adopt(&self, stream: Arc<LocalStream>) {
         let known_count = self.streams.get_by_id(stream.id).map_or(0, |known| known.partitions.len());
+        // A message that comes by subject must find the stream's checks.
+        self.streams.insert(Arc::clone(&stream));
         for partition in stream.partitions.iter().skip(known_count).filter(|_| self.listens(&stream)) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }
-        let id = stream.id;
-        self.streams.insert(stream);
-        self.listener_news.tell(id);
+        self.listener_news.tell(stream.id);
     }
 
     /// Makes a stream unknown again. Its partitions stay open.

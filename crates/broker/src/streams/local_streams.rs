@@ -289,6 +289,8 @@ pub(crate) struct LocalStream {
     pub(crate) group: Option<String>,
     /// What it accepts.
     pub(crate) policy: StreamPolicy,
+    /// `None` if its messages are not checked against schemas.
+    pub(crate) schemas: Option<Arc<super::SchemaRules>>,
     /// The settings of its partitions.
     pub(crate) settings: StreamSettings,
     /// Its partitions, by number.
@@ -314,6 +316,7 @@ impl LocalStream {
             name: self.name.clone(),
             group: self.group.clone(),
             policy: self.policy.with_settings(&settings),
+            schemas: super::SchemaRules::of(&self.name, &settings, self.schemas.as_deref()),
             partitions: self.partitions.clone(),
             settings,
             resuming: tokio::sync::Mutex::new(()),

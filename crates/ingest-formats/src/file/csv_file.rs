@@ -72,6 +72,12 @@ impl<R: Read, N: FnMut(Notice)> CsvFile<R, N> {
         }
     }
 
+    /// See [`Parser::encoding`].
+    #[must_use]
+    pub fn encoding(self, encoder: Option<crate::RowEncoder>) -> Self {
+        Self { parser: self.parser.encoding(encoder), ..self }
+    }
+
     fn next_message(&mut self) -> Result<Option<FileMessage>, FileError> {
         loop {
             let row = self.parser.next_row();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_broker::{CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, StreamPolicy, Writer};
-use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaProducer, NO_TIME};
+use liftbridge_broker::{BatchPublisher, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, Writer};
+use liftbridge_commitlog::kafka::{KafkaBatch, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{BatchRole, EncodedBatch, kafka_offset, kafka_time};
 use liftbridge_gate::Delay;
 use liftbridge_kafka_codec::messages::produce::{
@@ -19,7 +19,7 @@ use super::Reply;
 use super::produce_effort::{Effort, until};
 use super::produce_targets::{Target, Terms};
 use super::sequences::{Place, Stored};
-use crate::failure::Failure;
+use crate::failure::{BadRecord, Failure};
 use crate::session::{Client, Closing};
 
 /// Older producers cannot know whether their consumers read Zstandard.
@@ -33,7 +33,7 @@ const EXPLAINED_MAX: usize = 16;
 /// The batches for one partition, after their check.
 #[derive(Debug)]
 struct Checked {
-    batches: Vec<CheckedBatch>,
+    batches: Vec<liftbridge_broker::Checked<CheckedBatch>>,
     /// What they count for the quota.
     bytes: usize,
 }
@@ -111,17 +111,17 @@ async fn hand_over(
     terms: Terms,
     effort: &mut Effort,
 ) -> Result<Handed, Failure> {
-    let intake = Intake { policy: publisher.policy(), now: kafka_time(client.broker().kafka().now()), terms };
+    let intake = Intake { publisher: &publisher, now: kafka_time(client.broker().kafka().now()), terms };
     let Checked { batches, bytes } = until(effort.end, intake.check(client, records, effort)).await?;
     effort.wait_for_quota(client, topic.as_str(), bytes).await?;
     let mut handed = Handed {
         outcomes: Vec::new(),
         stored: None,
-        append_time: intake.policy.kafka_rules(Codec::None, intake.now).append_time,
+        append_time: publisher.policy().kafka_rules(Codec::None, intake.now).append_time,
         log_start: publisher.log_start(),
     };
     for batch in batches {
-        let stamp = stamp_of(client, place, batch.encoded(), terms, &mut handed)?;
+        let stamp = stamp_of(client, place, batch.get().encoded(), terms, &mut handed)?;
         let publishing = async { Ok(publisher.publish(batch, stamp).await?) };
         handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
@@ -158,14 +158,14 @@ fn note_refused(client: &mut Client, place: Place<'_>, mut records: Bytes) {
 
 /// What decides about the batches for one partition.
 #[derive(Debug)]
-struct Intake {
-    policy: StreamPolicy,
+struct Intake<'a> {
+    publisher: &'a BatchPublisher,
     /// In milliseconds since 1970.
     now: i64,
     terms: Terms,
 }
 
-impl Intake {
+impl Intake<'_> {
     /// A producer sends exactly one batch for a partition, and the bridge sends several.
     async fn check(&self, client: &mut Client, mut records: Bytes, effort: &mut Effort) -> Result<Checked, Failure> {
         let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
@@ -187,12 +187,16 @@ impl Intake {
                 let text = "a request must have exactly one batch for each partition";
                 return Err(Failure::new(ErrorCode::INVALID_RECORD, text));
             }
-            let accepted = self.policy.check_kafka(&batch, writer, self.now).inspect_err(|refusal| {
+            let accepted = self.publisher.check_kafka(&batch, writer, self.now).await.inspect_err(|refusal| {
                 if !matches!(refusal, KafkaRefusal::Writer(_) | KafkaRefusal::BatchTooLarge { .. }) {
-                    effort.note_refused(client, &batch, self.policy.kafka_rules(codec, self.now).plain_bytes_max());
+                    effort.note_refused(
+                        client,
+                        &batch,
+                        self.publisher.policy().kafka_rules(codec, self.now).plain_bytes_max(),
+                    );
                 }
             })?;
-            checked.bytes += effort.note_accepted(&batch, accepted.encoded().payload_bytes());
+            checked.bytes += effort.note_accepted(&batch, accepted.get().encoded().payload_bytes());
             checked.batches.push(accepted);
             if records.is_empty() {
                 return Ok(checked);
@@ -219,11 +223,11 @@ async fn acknowledged(handed: Result<Handed, Failure>, end: Instant) -> Result<P
 }
 
 fn refused(index: i32, Failure { code, text, records }: Failure) -> PartitionProduceResponse {
-    let named = |error: &KafkaBatchError| {
-        let batch_index = error.record_index()?.cast_signed();
-        Some(BatchIndexAndErrorMessage { batch_index, batch_index_error_message: Some(error.to_string()) })
+    let named = |BadRecord { index, text }| BatchIndexAndErrorMessage {
+        batch_index: index.cast_signed(),
+        batch_index_error_message: Some(text),
     };
-    let record_errors = records.iter().filter_map(named).collect();
+    let record_errors = records.into_iter().map(named).collect();
     PartitionProduceResponse {
         index,
         error_code: code,

@@ -129,9 +129,10 @@ impl OwnConfigs {
         self.0.remove(name);
     }
 
-    /// Removes all configs. A mirror stays one: a tool that replaces all configs does not know that one.
+    /// Removes all configs. A mirror stays one, and checks stay on: a tool that replaces all configs does not know
+    /// those.
     pub(crate) fn clear(&mut self) {
-        self.0.retain(|name, _| *name == TopicConfigs::MIRROR);
+        self.0.retain(|name, _| *name == TopicConfigs::MIRROR || liftbridge_types::SchemaSettings::has_config(name));
     }
 
     /// Adds items to a list, or takes them out of it.

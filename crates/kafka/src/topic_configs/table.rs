@@ -6,7 +6,7 @@ use liftbridge_broker::topic_config::{
     AFTER_MAX, AFTER_MAX_DEFAULT, BATCH_BYTES_DEFAULT, BEFORE_MAX, DECOMPRESSED_BYTES_MAX, DIFFERENCE_MAX,
     LOG_APPEND_TIME, MAX_MESSAGE_BYTES, TIMESTAMP_TYPE,
 };
-use liftbridge_types::{Codec, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
+use liftbridge_types::{Codec, SchemaSettings, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const COMPRESSION_TYPE: &str = "compression.type";
@@ -19,6 +19,7 @@ pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(super) const SEGMENT_MS: &str = "segment.ms";
 
+const TOPIC_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const FOR_EVER: &str = "9223372036854775807";
 
 /// The type of a value, with Kafka's numbers.
@@ -54,6 +55,8 @@ pub(super) enum Values {
     Release,
     /// A list that Kafka's tools set while they move replicas.
     Throttled,
+    /// What this setting of schemas takes.
+    Schema(&'static str),
 }
 
 impl Values {
@@ -63,7 +66,7 @@ impl Values {
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag | Self::Off => ValueType::Boolean,
-            Self::OneOf(_) | Self::Release => ValueType::Text,
+            Self::OneOf(_) | Self::Release | Self::Schema(_) => ValueType::Text,
             Self::SomeOf(_) | Self::Throttled => ValueType::List,
         }
     }
@@ -101,6 +104,10 @@ impl Values {
                     .then(|| chosen.join(","))
                     .ok_or(format!("some of `{}`", words.join(",")))
             }
+            Self::Schema(name) => {
+                let checked = SchemaSettings::check_config(name, value);
+                checked.map(|()| value.to_owned()).map_err(|rule| format!("valid: {rule}"))
+            }
             Self::Release => {
                 let is_release =
                     value.len() <= 16 && value.bytes().all(|it| it.is_ascii_digit() || b".-IV".contains(&it));
@@ -128,6 +135,10 @@ pub(super) struct Config {
 
 const fn config(name: &'static str, values: Values, default: &'static str) -> Config {
     Config { name, broker_name: None, values, default }
+}
+
+const fn of_schemas(name: &'static str, default: &'static str) -> Config {
+    config(name, Values::Schema(name), default)
 }
 
 const fn shared(name: &'static str, broker_name: &'static str, values: Values) -> Config {
@@ -162,6 +173,19 @@ pub(super) const CONFIGS: &[Config] = &[
     config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
     config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
     config(TopicConfigs::MIRROR, Values::Flag, "false"),
+    of_schemas(SchemaSettings::CHECK, "off"),
+    of_schemas(SchemaSettings::SUBJECT, "%-value"),
+    of_schemas(SchemaSettings::KEY_CHECK, "off"),
+    of_schemas(SchemaSettings::KEY_SUBJECT, "%-key"),
+    of_schemas(SchemaSettings::FAILURES, "refuse"),
+    config("confluent.key.schema.validation", Values::Flag, "false"),
+    of_schemas("confluent.key.subject.name.strategy", TOPIC_STRATEGY),
+    config("redpanda.key.schema.id.validation", Values::Flag, "false"),
+    of_schemas("redpanda.key.subject.name.strategy", TOPIC_STRATEGY),
+    config("confluent.value.schema.validation", Values::Flag, "false"),
+    of_schemas("confluent.value.subject.name.strategy", TOPIC_STRATEGY),
+    config("redpanda.value.schema.id.validation", Values::Flag, "false"),
+    of_schemas("redpanda.value.subject.name.strategy", TOPIC_STRATEGY),
     config("unclean.leader.election.enable", Values::Off, "false"),
     // The newest tombstone of a key is never removed, which keeps the promise of every value.
     config("delete.retention.ms", Values::Long(0), "86400000"),
@@ -174,7 +198,6 @@ pub(super) const CONFIGS: &[Config] = &[
     config("follower.replication.throttled.replicas", Values::Throttled, ""),
     config("index.interval.bytes", Values::Int(0), "4096"),
     config("leader.replication.throttled.replicas", Values::Throttled, ""),
-    config("errors.deadletterqueue.group.enable", Values::Flag, "false"),
     config("message.downconversion.enable", Values::Flag, "true"),
     config("message.format.version", Values::Release, "3.0-IV1"),
     config("preallocate", Values::Flag, "false"),

@@ -79,6 +79,18 @@ pub enum PublishError {
     /// The message's id is invalid.
     #[error(transparent)]
     InvalidMessageId(#[from] InvalidMessageId),
+    /// The message does not fit the schema of its stream.
+    #[error("{reason}")]
+    Schema {
+        /// Names the field, and never has its value.
+        reason: String,
+    },
+    /// The message cannot be checked now.
+    #[error("the schema of the message cannot be checked now, {reason}: publish again later")]
+    SchemaUnknown {
+        /// Why the registry gives no answer.
+        reason: String,
+    },
     /// A new leader may lack messages that were acknowledged under another policy, and would store them again.
     #[error("a message with a producer's stamp needs the ack policy `ALL`")]
     StampNeedsAll,
@@ -216,6 +228,8 @@ classes!(PublishError {
     Self::TooManyHeaders { .. } => TooLarge.because("too-many-headers"),
     Self::InvalidTimeToLive(_) => BadMessage.because("bad-time-to-live"),
     Self::InvalidMessageId(_) => BadMessage.because("bad-message-id"),
+    Self::Schema { .. } => BadMessage.because("schema"),
+    Self::SchemaUnknown { .. } => Unavailable.because("schema-unknown"),
     Self::StampNeedsAll => Invalid.because("stamp-needs-all"),
     Self::OutOfSequence { .. } => OutOfSequence.because("out-of-sequence"),
     Self::SequenceForgotten { .. } => OutOfSequence.in_doubt("out-of-sequence"),

@@ -1,14 +1,15 @@
 //! What a stream accepts. Every check of a message or a batch is here, and no door can miss one: a partition checks
 //! single messages itself, and takes only batches that its policy has made a [`CheckedBatch`].
 //!
-//! `content` has the rules for all messages. The other rules belong to one encoding.
+//! `content` has the rules for all messages. The other rules belong to one encoding. Schemas are the broker's matter,
+//! because their check may have to wait for a registry.
 
 mod content;
 mod kafka;
 #[cfg(test)]
 mod tests;
 
-use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, EncodedBatchRules};
+use liftbridge_commitlog::{Batch, Content, EncodedBatch, EncodedBatchError, EncodedBatchRules};
 use liftbridge_types::{
     ATOMIC_BYTES_MAX, AckPolicy, HEADER_COUNT_MAX, Message, Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Stamp,
     StreamSettings, message_id, time_to_live,
@@ -138,17 +139,22 @@ impl StreamPolicy {
         check_headers(message)
     }
 
-    /// Checks a batch that a client has encoded in the log's own format.
+    /// Checks a batch that a client has encoded in the log's own format. `look` gets each message.
     ///
     /// # Errors
     /// See [`BatchRefusal`].
-    pub fn check_batch(&self, batch: Vec<u8>, expected_offset: Option<Offset>) -> Result<CheckedBatch, BatchRefusal> {
+    pub fn check_batch(
+        &self,
+        batch: Vec<u8>,
+        expected_offset: Option<Offset>,
+        look: impl FnMut(u32, Content<'_>),
+    ) -> Result<CheckedBatch, BatchRefusal> {
         let rules = EncodedBatchRules {
             message_bytes_max: self.content.bytes_max,
             headers_max: HEADER_COUNT_MAX,
             reserved_headers: &[SUBJECT_HEADER, REPLY_HEADER],
         };
-        let encoded = self.content.check_each(|inspect| {
+        let encoded = self.content.check_each(look, |inspect| {
             EncodedBatch::check_and_inspect(batch, &rules, inspect).map_err(BatchRefusal::Batch)
         })?;
         Ok(CheckedBatch { encoded, writer: Writer::Client, expected_offset })

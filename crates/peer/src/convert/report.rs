@@ -30,8 +30,16 @@ pub(crate) fn committed(wire: v1::CommittedAnswer) -> CommittedRanges {
 }
 
 pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
-    let ServerReport { release, feature_level_max, incarnation, disk_free_bytes, disk_size_bytes, troubles, .. } =
-        report;
+    let ServerReport {
+        release,
+        feature_level_max,
+        incarnation,
+        disk_free_bytes,
+        disk_size_bytes,
+        troubles,
+        schema_registry,
+        ..
+    } = report;
     let rates = |TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| v1::TrafficRates {
         messages_in,
         bytes_in,
@@ -61,6 +69,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
     v1::ServerReport {
         release,
         feature_level_max,
+        schema_registry,
         incarnation: incarnation.get(),
         disk_free_bytes,
         disk_size_bytes,
@@ -75,7 +84,14 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
 /// Entries with an impossible name are left out.
 pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
     let v1::ServerReport {
-        release, feature_level_max, incarnation, disk_free_bytes, disk_size_bytes, troubles, ..
+        release,
+        feature_level_max,
+        incarnation,
+        disk_free_bytes,
+        disk_size_bytes,
+        troubles,
+        schema_registry,
+        ..
     } = wire;
     let rates = |v1::TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| TrafficRates {
         messages_in,
@@ -102,6 +118,7 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
     ServerReport {
         release,
         feature_level_max,
+        schema_registry,
         incarnation: BrokerIncarnation::new(incarnation),
         disk_free_bytes,
         disk_size_bytes,

@@ -92,7 +92,7 @@ fn answers_and_end(
 /// A batch that may be handed to its partition.
 struct Checked {
     publisher: Arc<BatchPublisher>,
-    batch: CheckedBatch,
+    batch: liftbridge_broker::Checked<CheckedBatch>,
     stamp: Option<Stamp>,
 }
 
@@ -257,18 +257,23 @@ impl Appending {
             }
         };
         let checked_bytes = EncodedBatch::bytes_to_check(&batch);
-        let batch = publisher
-            .policy()
-            .check_batch(batch.into(), expected_offset.map(Offset::new))
-            .inspect_err(|_| self.pass.count_refused(checked_bytes));
-        let batch = batch.map_err(|error| status::refused_for_good(status::of(&error)))?;
-        let stamp = batch.encoded().producer().map(|it| it.to_stamp(after, first));
+        let batch = publisher.check(batch, expected_offset.map(Offset::new)).await;
+        let batch = batch.inspect_err(|_| self.pass.count_refused(checked_bytes)).map_err(|error| {
+            let passes = liftbridge_broker::Classified::class(&error).kind.passes();
+            if passes {
+                status::not_stored_yet(status::of(&error))
+            } else {
+                status::refused_for_good(status::of(&error))
+            }
+        })?;
+        let encoded = batch.get().encoded();
+        let stamp = encoded.producer().map(|it| it.to_stamp(after, first));
         let stamp = stamp
             .transpose()
             .inspect_err(|_| self.pass.count_refused(checked_bytes))
             .map_err(|error| status::refused_for_good(status::invalid(&error)))?;
         // Empty messages take room, too.
-        self.delay = self.pass.take_turn(batch.encoded().payload_bytes().max(batch.encoded().bytes()));
+        self.delay = self.pass.take_turn(encoded.payload_bytes().max(encoded.bytes()));
         Ok(Checked { publisher, batch, stamp })
     }
 }
@@ -307,7 +312,7 @@ async fn hand_over(
     arrived_at: Instant,
     giving_up: CancellationToken,
 ) -> Result<(UnderWay, usize), Status> {
-    let bytes = batch.encoded().bytes();
+    let bytes = batch.get().encoded().bytes();
     let published = publisher.publish(batch, stamp).await;
     let PublishedBatch { outcome, for_others } = published.map_err(|error| {
         let refusal = status::append(&error);

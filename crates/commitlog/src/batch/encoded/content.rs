@@ -55,6 +55,28 @@ impl<'a> Content<'a> {
         }
     }
 
+    /// The same for the last header with this name, which is the one that Kafka's deserializers read.
+    #[inline]
+    pub fn last_header(self, name: &[u8]) -> Option<&'a [u8]> {
+        let named = |(found, value): (&[u8], &'a [u8])| (found == name).then_some(value);
+        match self.encoding {
+            Encoding::Single(message) => message.header_pairs().filter_map(named).last(),
+            Encoding::Native(record) => record.headers().filter_map(named).last(),
+            Encoding::Kafka(record) => {
+                record.headers().filter_map(|(it, value)| named((it, value.unwrap_or_default()))).last()
+            }
+        }
+    }
+
+    /// Whether it has no value: Kafka's null, or an empty value with a time to live.
+    #[inline]
+    pub fn is_tombstone(self) -> bool {
+        match self.encoding {
+            Encoding::Kafka(record) => record.value.is_none(),
+            _ => self.value().is_empty() && self.header(liftbridge_types::TIME_TO_LIVE_HEADER.as_bytes()).is_some(),
+        }
+    }
+
     /// The bytes of the key, the value and the headers.
     #[inline]
     pub fn payload_bytes(self) -> usize {

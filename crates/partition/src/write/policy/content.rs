@@ -30,9 +30,10 @@ impl ContentRules {
         Ok(())
     }
 
-    /// Checks each message that `read` finds in a batch. A fault that `read` finds itself comes first.
+    /// Checks each message that `read` finds, and shows it to `look`. A fault that `read` finds itself comes first.
     pub(super) fn check_each<T, E: From<RefusedMessage>>(
         &self,
+        mut look: impl FnMut(u32, Content<'_>),
         read: impl FnOnce(&mut dyn FnMut(u32, Content<'_>)) -> Result<T, E>,
     ) -> Result<T, E> {
         let mut first = None;
@@ -42,6 +43,7 @@ impl ContentRules {
             {
                 first = Some(RefusedMessage { index, refusal });
             }
+            look(index, content);
         })?;
         first.map_or(Ok(batch), |refused| Err(refused.into()))
     }

@@ -1,7 +1,7 @@
 //! What a stream accepts in Kafka's format. Its topic configs decide, as they do in Kafka.
 
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError};
-use liftbridge_commitlog::{EncodedBatch, KafkaRules};
+use liftbridge_commitlog::{Content, EncodedBatch, KafkaRules};
 use liftbridge_types::{Codec, MESSAGE_BYTES_LIMIT, Offset, StreamSettings};
 use thiserror::Error;
 
@@ -48,6 +48,9 @@ pub enum KafkaRefusal {
     /// The stream does not take one of its messages.
     #[error(transparent)]
     Message(#[from] RefusedMessage),
+    /// These messages do not fit the stream's schema, or cannot be checked now. There is at least one.
+    #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
+    Schema(Vec<RefusedMessage>),
     /// The batch or a record is wrong.
     #[error("{first}")]
     Records {
@@ -88,11 +91,17 @@ impl KafkaLimits {
 }
 
 impl StreamPolicy {
-    /// Checks a batch in Kafka's format. `now` is in milliseconds since 1970.
+    /// Checks a batch in Kafka's format. `now` is in milliseconds since 1970. `look` gets each new message.
     ///
     /// # Errors
     /// See [`KafkaRefusal`].
-    pub fn check_kafka(&self, batch: &KafkaBatch, writer: Writer, now: i64) -> Result<CheckedBatch, KafkaRefusal> {
+    pub fn check_kafka(
+        &self,
+        batch: &KafkaBatch,
+        writer: Writer,
+        now: i64,
+        look: impl FnMut(u32, Content<'_>),
+    ) -> Result<CheckedBatch, KafkaRefusal> {
         self.refusal_of(writer).map_or(Ok(()), |text| Err(KafkaRefusal::Writer(text)))?;
         let limit = self.kafka.batch_bytes_max.unwrap_or(topic_config::BATCH_BYTES_DEFAULT);
         if writer == Writer::Client && batch.wire_bytes() > limit {
@@ -112,8 +121,9 @@ impl StreamPolicy {
         content.bytes_max = rules.message_bytes_max;
         let encoded = match rules.is_copy {
             true => EncodedBatch::of_kafka(batch, &rules).map_err(refusal)?,
-            false => content
-                .check_each(|inspect| EncodedBatch::of_kafka_and_inspect(batch, &rules, inspect).map_err(refusal))?,
+            false => content.check_each(look, |inspect| {
+                EncodedBatch::of_kafka_and_inspect(batch, &rules, inspect).map_err(refusal)
+            })?,
         };
         let expected_offset = rules.is_copy.then(|| Offset::new(batch.base_offset.cast_unsigned()));
         Ok(CheckedBatch { encoded, writer, expected_offset })

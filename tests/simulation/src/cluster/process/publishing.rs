@@ -47,7 +47,7 @@ impl Client {
         let request = self.admit(AppendBatches { stream, partition, ack_policy: parcel.ack_policy });
         let appending = async {
             let publisher = self.broker.publishing().append_batches(request).await?;
-            let checked = publisher.policy().check_batch(batch, parcel.expected_offset).expect("the batch is valid");
+            let checked = publisher.check(batch.into(), parcel.expected_offset).await.expect("the batch is valid");
             publisher.publish(checked, parcel.stamp).await
         };
         match appending.await {

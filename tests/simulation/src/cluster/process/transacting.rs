@@ -73,7 +73,7 @@ impl Client {
             let request = self.admit(AppendBatches { stream, partition, ack_policy: parcel.ack_policy });
             let publisher = self.broker.publishing().append_batches(request).await?;
             let publisher = if dialect == Dialect::Kafka1 { publisher.only_in_added_partitions() } else { publisher };
-            let checked = publisher.policy().check_batch(batch, None).expect("the batch is valid");
+            let checked = publisher.check(batch.into(), None).await.expect("the batch is valid");
             publisher.publish(checked, parcel.stamp).await?.outcome.await
         } else {
             let (mut publisher, (reply, outcome)) = (Publisher::new(self.broker.clone()), PublishReply::one());

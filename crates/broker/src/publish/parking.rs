@@ -1,0 +1,106 @@
+//! Holds one sender's messages for one partition while a schema is looked up. Its other partitions go on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_partition::{Publish, PublishError, PublishReply, cost_bytes};
+use liftbridge_types::LeaderEpoch;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::publish::burst::Burst;
+use crate::streams::LocalPartition;
+
+/// The most bytes that wait, and how long they wait for the registry.
+const BYTES_MAX: usize = 1024 * 1024;
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A task checks the messages, and hands them over in their order.
+#[derive(Debug)]
+pub(super) struct Parking {
+    pub(super) partition: Arc<LocalPartition>,
+    /// See [`Burst`].
+    pub(super) under: Option<LeaderEpoch>,
+    owner: Option<Owner>,
+    /// `None` once the task has ended.
+    messages: Mutex<Option<Vec<(Publish, PublishReply)>>>,
+    bytes: watch::Sender<usize>,
+}
+
+impl Parking {
+    /// Begins with this message. `earlier` is handed over before it.
+    pub(super) fn begin(
+        broker: &Broker,
+        (partition, under): (&Arc<LocalPartition>, Option<LeaderEpoch>),
+        earlier: Burst,
+        owner: Option<&Owner>,
+        first: (Publish, PublishReply),
+    ) -> Arc<Self> {
+        let (bytes, messages) =
+            (watch::Sender::new(cost_bytes(first.0.payload_bytes())), Mutex::new(Some(vec![first])));
+        let parking =
+            Arc::new(Self { partition: Arc::clone(partition), under, owner: owner.cloned(), messages, bytes });
+        broker.node.runtime.spawn(Arc::clone(&parking).run(broker.clone(), earlier));
+        parking
+    }
+
+    /// Adds a message. Gives it back if all earlier ones have been handed over.
+    pub(super) fn add(&self, request: Publish, reply: PublishReply) -> Option<(Publish, PublishReply)> {
+        let mut messages = self.messages.lock();
+        let Some(messages) = messages.as_mut() else { return Some((request, reply)) };
+        if self.under.is_some() && *self.bytes.borrow() >= BYTES_MAX {
+            // One task brings the messages of all such partitions, so it must not wait.
+            reply.answer(Err(PublishError::SchemaUnknown { reason: "too many messages wait for it".to_owned() }));
+        } else {
+            self.bytes.send_modify(|bytes| *bytes += cost_bytes(request.payload_bytes()));
+            messages.push((request, reply));
+        }
+        None
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.messages.lock().is_none()
+    }
+
+    /// Whether its sender has to wait for [`Self::room`].
+    pub(super) fn is_full(&self) -> bool {
+        self.under.is_none() && *self.bytes.borrow() >= BYTES_MAX
+    }
+
+    pub(super) async fn room(&self) {
+        // This holds the sender of the channel.
+        let _ = self.bytes.subscribe().wait_for(|bytes| *bytes < BYTES_MAX).await;
+    }
+
+    async fn run(self: Arc<Self>, broker: Broker, earlier: Burst) {
+        earlier.hand_over(&broker, &self.partition, self.under).await;
+        while let Some(messages) = self.take() {
+            // These came before the registry is asked, so one answer holds for all of them.
+            let (mut intake, deadline) = (broker.publishing().intake_of(&self.partition), Instant::now() + PATIENCE);
+            let (mut burst, mut cost) = (Burst::default(), 0);
+            burst.belongs_to(self.owner.as_ref());
+            for (request, reply) in messages {
+                cost += cost_bytes(request.payload_bytes());
+                match crate::schemas::Intake::check(intake.as_mut(), request, Some(deadline)).await {
+                    Ok(checked) => drop(burst.push(checked, reply)),
+                    Err(refusal) => reply.answer(Err(refusal)),
+                }
+                if burst.is_full() {
+                    std::mem::take(&mut burst).hand_over(&broker, &self.partition, self.under).await;
+                    burst.belongs_to(self.owner.as_ref());
+                }
+            }
+            burst.hand_over(&broker, &self.partition, self.under).await;
+            self.bytes.send_modify(|bytes| *bytes -= cost);
+        }
+    }
+
+    fn take(&self) -> Option<Vec<(Publish, PublishReply)>> {
+        let mut messages = self.messages.lock();
+        messages.take_if(|messages| messages.is_empty());
+        messages.as_mut().map(std::mem::take)
+    }
+}

@@ -1,0 +1,120 @@
+//! What one server holds of schemas: its copy of the cluster's registry, and the schemas that it has compiled.
+
+mod known;
+mod own_copy;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use liftbridge_schemas::Found;
+use liftbridge_types::{RegisteredSchema, SchemaName};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+pub(crate) use self::known::Known;
+pub(crate) use self::own_copy::{Followed, MEMORY, OwnCopy, Round};
+
+/// How many schemas are compiled or compared at a time, and how many requests an outside registry gets at a time.
+const COMPUTATIONS_MAX: usize = 2;
+const REQUESTS_MAX: usize = 16;
+
+/// A registry of another product. Its errors are texts for operators.
+pub trait OutsideRegistry: Debug + Send + Sync {
+    /// Its address, without a secret.
+    fn url(&self) -> &str;
+
+    /// The schema with this name, if it has one.
+    fn schema<'a>(&'a self, name: &'a SchemaName) -> BoxFuture<'a, Result<Option<RegisteredSchema>, String>>;
+
+    /// All subjects, sorted.
+    fn subjects(&self) -> BoxFuture<'_, Result<Vec<String>, String>>;
+
+    /// The numbers of a subject's versions.
+    fn versions<'a>(&'a self, subject: &'a str, with_deleted: bool) -> BoxFuture<'a, Result<Vec<u32>, String>>;
+}
+
+/// The registry that a server uses.
+#[derive(Clone, Debug, Default)]
+pub enum RegistrySource {
+    /// The cluster's own.
+    #[default]
+    Internal,
+    /// None.
+    Off,
+    /// Another one.
+    Outside(Arc<dyn OutsideRegistry>),
+}
+
+impl RegistrySource {
+    /// As the setting `schemas.registry` has it.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Internal => "internal",
+            Self::Off => "off",
+            Self::Outside(registry) => registry.url(),
+        }
+    }
+}
+
+/// The settings `schemas.*`.
+#[derive(Clone, Debug)]
+pub struct SchemasConfig {
+    /// See [`RegistrySource`].
+    pub source: RegistrySource,
+    /// The most memory of the own registry.
+    pub bytes_max: u64,
+    /// Whether a message is stored unchecked while the registry does not answer.
+    pub accepts_unjudged: bool,
+    /// Whether registering needs the right to alter the stream. Otherwise publishers may.
+    pub only_managers_register: bool,
+}
+
+impl Default for SchemasConfig {
+    fn default() -> Self {
+        let source = RegistrySource::default();
+        Self { source, bytes_max: 128 * 1024 * 1024, accepts_unjudged: false, only_managers_register: false }
+    }
+}
+
+/// One question to an outside registry.
+#[derive(Clone, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) began: Instant,
+    pub(crate) result: Result<Option<Arc<Found>>, String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SchemaState {
+    pub(crate) config: SchemasConfig,
+    pub(crate) copy: OwnCopy,
+    pub(crate) known: Mutex<Known>,
+    /// The last question about each name. It is locked during the next one.
+    pub(crate) attempts: Mutex<BTreeMap<SchemaName, Arc<tokio::sync::Mutex<Option<Attempt>>>>>,
+    pub(crate) requests: Semaphore,
+    pub(crate) computations: Arc<Semaphore>,
+    /// This server's changes take turns, so that they do not spoil each other's offsets.
+    pub(crate) writing: tokio::sync::Mutex<()>,
+    /// Why the last request to an outside registry has failed.
+    pub(crate) outage: Mutex<Option<String>>,
+    /// Which server uses another registry.
+    pub(crate) disagreement: Mutex<Option<String>>,
+}
+
+impl SchemaState {
+    pub(crate) fn new(config: SchemasConfig) -> Self {
+        Self {
+            config,
+            copy: OwnCopy::default(),
+            known: Mutex::default(),
+            attempts: Mutex::default(),
+            requests: Semaphore::new(REQUESTS_MAX),
+            computations: Arc::new(Semaphore::new(COMPUTATIONS_MAX)),
+            writing: tokio::sync::Mutex::default(),
+            outage: Mutex::default(),
+            disagreement: Mutex::default(),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The answers of the registry that this server keeps, with their compiled schemas.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use liftbridge_schemas::{Found, Schema};
+use liftbridge_types::{Offset, SchemaName};
+use tokio::time::Instant;
+
+/// Above this, the answers that were used longest ago are dropped, until a quarter is free.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The memory of an answer besides its schema, and that of each of its versions.
+const ANSWER_BYTES: usize = 512;
+const VERSION_BYTES: usize = 96;
+
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    answers: BTreeMap<SchemaName, Kept>,
+    /// Several names share a schema.
+    compiled: BTreeMap<i32, Weak<Schema>>,
+    bytes: usize,
+    use_count: u64,
+    /// The end of the own copy. Answers from before it are outdated.
+    pub(crate) end: Offset,
+}
+
+#[derive(Debug)]
+pub(crate) struct Kept {
+    pub(crate) found: Option<Arc<Found>>,
+    /// When the registry was asked.
+    pub(crate) asked_at: Instant,
+    /// When the last refresh has begun, which may have failed.
+    pub(crate) refreshed_at: Instant,
+    end: Offset,
+    used_as: u64,
+}
+
+impl Kept {
+    fn bytes(&self) -> usize {
+        let schema = |found: &Found| found.schema.as_ref().map_or(0, |schema| schema.memory_bytes());
+        ANSWER_BYTES + self.found.as_ref().map_or(0, |found| schema(found) + VERSION_BYTES * found.versions.len())
+    }
+}
+
+impl Known {
+    pub(crate) fn get(&mut self, name: &SchemaName) -> Option<&mut Kept> {
+        let kept = self.answers.get_mut(name).filter(|kept| kept.end >= self.end)?;
+        self.use_count += 1;
+        kept.used_as = self.use_count;
+        Some(kept)
+    }
+
+    pub(crate) fn compiled(&self, id: i32) -> Option<Arc<Schema>> {
+        self.compiled.get(&id)?.upgrade()
+    }
+
+    /// `end` is that of the copy which has given the answer.
+    pub(crate) fn insert(&mut self, name: SchemaName, found: Option<Arc<Found>>, asked_at: Instant, end: Offset) {
+        self.compiled.extend(found.as_ref().and_then(|it| Some((it.id, Arc::downgrade(it.schema.as_ref().ok()?)))));
+        self.use_count += 1;
+        let kept = Kept { found, asked_at, refreshed_at: asked_at, end, used_as: self.use_count };
+        self.bytes += kept.bytes();
+        self.bytes -= self.answers.insert(name, kept).map_or(0, |before| before.bytes());
+        if self.bytes > BYTES_MAX {
+            self.make_room();
+        }
+    }
+
+    /// Answers without a schema go first, because any client can cause them.
+    fn make_room(&mut self) {
+        let mut all = Vec::from_iter(std::mem::take(&mut self.answers));
+        all.sort_by_key(|(_, kept)| {
+            std::cmp::Reverse((kept.used_as == self.use_count, kept.found.is_some(), kept.used_as))
+        });
+        while self.bytes > BYTES_MAX / 4 * 3 && all.len() > 1 {
+            self.bytes -= all.pop().map_or(0, |(_, kept)| kept.bytes());
+        }
+        self.answers = BTreeMap::from_iter(all);
+        self.compiled.retain(|_, schema| schema.strong_count() > 0);
+    }
+}

@@ -1,0 +1,100 @@
+//! The registry of schemas, and the checks of messages.
+//!
+//! `following` keeps this server's copy of `__schemas`, and `changing` appends to that stream. `asking` gets one schema
+//! from that copy or from an outside registry. `lookups` has the answers for one request, and `intake` judges by them.
+
+mod asking;
+mod changing;
+mod decoding;
+mod following;
+mod intake;
+mod lookups;
+
+use std::sync::Arc;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::SCHEMAS_LEVEL;
+use liftbridge_schemas::{Code, Registry, RegistryError};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{SchemaSettings, TopicConfigs};
+
+pub use self::asking::SubjectVersions;
+pub use self::changing::ChangeSchemas;
+pub use self::decoding::Decoding;
+pub(crate) use self::following::follow_schemas;
+pub use self::intake::{Checked, Intake};
+pub(crate) use self::intake::{Unready, Walk};
+use crate::broker::SchemaCalls;
+use crate::node::Node;
+use crate::schema_state::{RegistrySource, SchemasConfig};
+
+const TAKEN: &str = "the registry is off, because a user's stream has the name `__schemas`: delete that stream";
+
+impl<'a> SchemaCalls<'a> {
+    /// The settings of this server.
+    pub fn config(self) -> &'a SchemasConfig {
+        &self.node.schemas.config
+    }
+
+    /// This server's copy of the registry as it is. It may lack what another server has just stored.
+    ///
+    /// # Errors
+    /// When the cluster's own registry is not in use.
+    pub fn registry_at_hand(self, _request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
+        self.check_internal()?;
+        Ok(Arc::clone(&self.node.schemas.copy.followed.lock().registry))
+    }
+
+    /// The registry with every change that was answered before this call, by any server.
+    ///
+    /// # Errors
+    /// Also when that cannot be known now.
+    pub async fn registry(self, request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
+        self.catch_up().await?;
+        self.registry_at_hand(request)
+    }
+
+    /// The topic configs about checks that a stream has. `None` if there is no such stream.
+    pub fn checks_of(self, _request: &Authorized<()>, stream: &str) -> Option<TopicConfigs> {
+        let stream = self.broker.agreed(stream)?;
+        let own = stream.overrides.topic_configs.iter().filter(|(name, _)| SchemaSettings::has_config(name));
+        Some(own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// Runs work that can take long, such as compiling and comparing.
+    ///
+    /// # Errors
+    /// Those of `work`.
+    pub async fn compute<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let turn = Arc::clone(&self.node.schemas.computations).acquire_owned().await;
+        let done = liftbridge_partition::spawn_blocking(move || (work(), turn).0).await;
+        done.unwrap_or_else(|_| Err(Code::BadSchema.because("the schema cannot be processed: see the server's log")))
+    }
+
+    fn check_internal(self) -> Result<(), RegistryError> {
+        match &self.config().source {
+            RegistrySource::Internal if self.broker.is_servers_stream(SCHEMAS.name) => {
+                self.broker.check_level(SCHEMAS_LEVEL).map_err(|error| Code::Unavailable.because(error))
+            }
+            RegistrySource::Internal => Err(Code::Elsewhere.because(TAKEN)),
+            RegistrySource::Off => Err(Code::Elsewhere.because("the registry is off: see `schemas.registry`")),
+            RegistrySource::Outside(registry) => {
+                Err(Code::Elsewhere.because(format_args!("this cluster uses the registry at {}", registry.url())))
+            }
+        }
+    }
+}
+
+impl Node {
+    /// What operators should know about the registry.
+    pub(crate) fn schema_trouble(&self) -> Option<String> {
+        let state = &self.schemas;
+        let is_taken = matches!(state.config.source, RegistrySource::Internal) && !self.member.owns(SCHEMAS.name);
+        let damage = state.copy.followed.lock().registry.damage().map(str::to_owned);
+        let outage = state.outage.lock().as_ref().map(|reason| format!("new schemas cannot be checked: {reason}"));
+        damage.or(is_taken.then(|| TAKEN.to_owned())).or(outage).or_else(|| state.disagreement.lock().clone())
+    }
+}

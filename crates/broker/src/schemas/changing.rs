@@ -1,0 +1,136 @@
+//! Changes the registry. Any server decides on its own copy, and appends the records only at the end of that copy. If
+//! another server was faster, it reads on and decides again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Authorized, Owner};
+use liftbridge_commitlog::kafka_offset;
+use liftbridge_partition::{Classified, Publish, PublishError, PublishReply};
+use liftbridge_schemas::{Change, Code, Decision, Outcome, Record, RegistryError};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{AckPolicy, Offset};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::following::RETRY_PAUSE;
+use crate::broker::SchemaCalls;
+use crate::schema_state::{Followed, MEMORY};
+
+/// How long a change may go without progress.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A change of the registry.
+#[derive(Clone, Debug)]
+pub struct ChangeSchemas {
+    /// What the client asks for.
+    pub change: Change,
+    /// See [`SchemasConfig::only_managers_register`](crate::SchemasConfig::only_managers_register).
+    pub only_managers_register: bool,
+}
+
+/// A decision, and the end of the copy that it was made on.
+struct Plan {
+    decision: Decision,
+    end: Offset,
+}
+
+impl SchemaCalls<'_> {
+    /// Makes a change. Every server knows it once this returns.
+    ///
+    /// # Errors
+    /// When it is refused. After [`Code::Late`] it may have been made.
+    pub async fn change(self, request: Authorized<ChangeSchemas>) -> Result<Outcome, RegistryError> {
+        let (owner, ChangeSchemas { change, .. }) = request.into_parts();
+        let (change, mut deadline) = (Arc::new(change), Instant::now() + PATIENCE);
+        let late =
+            |why: &str| Code::Late.because(format_args!("the change was not confirmed in time: {why}. Repeat it"));
+        // Each serializer registers its schema when it starts. That needs no turn.
+        let mut plan = self.plan(&change, None).await?;
+        if plan.decision.records.is_empty() {
+            return Ok(plan.decision.outcome);
+        }
+        let _turn = timeout_at(deadline, self.node.schemas.writing.lock()).await.map_err(|_| late("others wait"))?;
+        let (mut deleted, mut in_doubt, mut failure) = (Vec::new(), None, "`__schemas` does not answer".to_owned());
+        while Instant::now() < deadline {
+            plan = match (self.plan(&change, Some(plan)).await, in_doubt.take()) {
+                (Ok(plan), _) => plan,
+                (Err(error), Some(_)) if error.code == Code::Unavailable => return Err(late(&error.text)),
+                // The try with the unknown outcome has deleted it.
+                (Err(error), Some(outcome @ Outcome::Deleted(_))) if error.code.status() == 404 => return Ok(outcome),
+                (Err(error), _) => return Err(error),
+            };
+            let Decision { records, outcome, has_more } = &plan.decision;
+            self.check_room(&change, records, owner.as_ref())?;
+            match timeout_at(deadline, self.append(records, plan.end, owner.as_ref())).await {
+                Ok(Ok(())) if *has_more => {
+                    deleted.extend(if let Outcome::Deleted(versions) = outcome { &versions[..] } else { &[] });
+                    deadline = Instant::now() + PATIENCE;
+                }
+                Ok(Ok(())) => {
+                    // Then this server's checks follow the change at once.
+                    let _ = self.catch_up().await;
+                    return Ok(with_deleted(outcome.clone(), deleted));
+                }
+                Ok(Err(error)) => {
+                    in_doubt = error.class().may_be_stored.then(|| with_deleted(outcome.clone(), deleted.clone()));
+                    failure = error.to_string();
+                    if !matches!(error, PublishError::IncorrectOffset { .. }) {
+                        sleep(RETRY_PAUSE).await;
+                    }
+                }
+                Err(_) => {}
+            }
+        }
+        Err(late(&failure))
+    }
+
+    /// Decides on the present state, unless `before` was decided on it.
+    async fn plan(self, change: &Arc<Change>, before: Option<Plan>) -> Result<Plan, RegistryError> {
+        self.catch_up().await?;
+        let (registry, end) = {
+            let followed = self.node.schemas.copy.followed.lock();
+            (Arc::clone(&followed.registry), followed.end)
+        };
+        if let Some(before) = before.filter(|before| before.end == end) {
+            return Ok(before);
+        }
+        let change = Arc::clone(change);
+        self.compute(move || Ok(Plan { decision: registry.decide(&change)?, end })).await
+    }
+
+    fn check_room(self, change: &Change, records: &[Record], owner: Option<&Owner>) -> Result<(), RegistryError> {
+        let followed = self.node.schemas.copy.followed.lock();
+        let (growth, share) = (followed.growth_by(records), followed.holdings.share(owner, self.config().bytes_max));
+        let share = if owner.is_some() { share.allows(growth) } else { share.used + growth <= share.size };
+        if growth == 0 || share || matches!(change, Change::Delete { .. }) {
+            return Ok(());
+        }
+        drop(followed);
+        self.node.shared_tables.refused(&MEMORY, owner);
+        Err(Code::NotPermitted
+            .because(format_args!("{} is full, or this client's share: {}", MEMORY.name, MEMORY.remedy)))
+    }
+
+    async fn append(self, records: &[Record], at: Offset, owner: Option<&Owner>) -> Result<(), PublishError> {
+        let mut messages = records.iter().map(|record| Followed::message_of(record.clone(), owner));
+        let Some(first) = messages.next() else { return Ok(()) };
+        self.make_stream().await.map_err(|_| PublishError::StreamNotFound { stream: SCHEMAS.name.to_owned() })?;
+        let request = Publish {
+            rest: (messages.len() > 0).then(|| messages.collect()),
+            expected_offset: kafka_offset(at),
+            is_from_server: true,
+            ..Publish::new(SCHEMAS.name.into(), 0, first, AckPolicy::All)
+        };
+        let (reply, outcome) = PublishReply::one();
+        self.broker.publishing().publish(Authorized::internal(request), reply).await;
+        outcome.await.unwrap_or(Err(PublishError::Closed)).map(drop)
+    }
+}
+
+/// Adds the versions that earlier parts of a change have deleted.
+fn with_deleted(outcome: Outcome, mut earlier: Vec<u32>) -> Outcome {
+    let Outcome::Deleted(versions) = outcome else { return outcome };
+    earlier.extend(versions);
+    earlier.sort_unstable();
+    Outcome::Deleted(earlier)
+}

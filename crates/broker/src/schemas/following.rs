@@ -1,0 +1,174 @@
+//! Reads `__schemas` into this server's copy: in every tick, and whenever a request must not miss a change.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::Stream;
+use liftbridge_partition::{Isolation, StartPosition};
+use liftbridge_schemas::{Code, RegistryError};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{Offset, PartitionId, SchemaName, SyncPolicy};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::broker::{Broker, SchemaCalls};
+use crate::node::Node;
+use crate::peers::calls::AskReport;
+use crate::requests::{Fetch, FetchGoal, Fetched};
+use crate::schema_state::{Followed, MEMORY, RegistrySource, Round};
+use crate::streams::definition_of;
+
+const TICK: Duration = Duration::from_millis(400);
+/// How long a request waits for the leader of `__schemas`, and the pause between its tries.
+const PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// A leader that is frozen must not hold up the reads at its successor.
+const FETCH_PATIENCE: Duration = Duration::from_secs(2);
+/// The time between two looks at troubles that may have begun or ended.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
+
+impl SchemaCalls<'_> {
+    /// Creates `__schemas` when it is first needed.
+    pub(super) async fn make_stream(self) -> Result<Arc<Stream>, String> {
+        let mut definition = definition_of(SCHEMAS, self.node.replicas.clock.now());
+        // An id that a power cut takes back would be given twice.
+        definition.overrides.sync = Some(SyncPolicy::Commit);
+        definition.overrides.optimistic_concurrency_control = Some(true);
+        self.broker.own_streams().make_table(definition).await.map_err(|_| "it cannot be created now".to_owned())
+    }
+
+    /// Returns when the copy has all that was committed before this call. Requests share the read.
+    pub(super) async fn catch_up(self) -> Result<(), RegistryError> {
+        self.check_internal()?;
+        let (end, mut failure) = (Instant::now() + PATIENCE, "its leader does not answer".to_owned());
+        while let Ok(tried) = timeout_at(end, self.next_round()).await {
+            let Err(reason) = tried else { return self.check_internal() };
+            failure = reason;
+            if Instant::now() + RETRY_PAUSE >= end {
+                break;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(Code::Unavailable.because(format_args!("`__schemas` cannot be read: {failure}")))
+    }
+
+    async fn next_round(self) -> Result<(), String> {
+        if self.broker.agreed(SCHEMAS.name).is_none() {
+            if self.node.member.has_opened() && self.node.member.standing.borrow().alone {
+                return Ok(());
+            }
+            // Another server may have created it a moment ago. Only the controller can tell.
+            self.make_stream().await?;
+        }
+        let copy = &self.node.schemas.copy;
+        let (before, mut ended) = (copy.begun.load(Ordering::SeqCst), copy.ended.subscribe());
+        copy.is_wanted.notify_one();
+        let round = ended.wait_for(|round| round.number > before).await.map_err(|error| error.to_string())?;
+        round.failure.clone().map_or(Ok(()), Err)
+    }
+
+    async fn run_round(self) {
+        let copy = &self.node.schemas.copy;
+        let number = copy.begun.fetch_add(1, Ordering::SeqCst) + 1;
+        let from = copy.followed.lock().end;
+        let failure = self.read_to_end(from, |fetched| self.take_in(fetched)).await.err();
+        copy.followed.lock().is_loaded |= failure.is_none();
+        copy.ended.send_replace(Round { number, failure });
+    }
+
+    async fn read_to_end(self, mut next: Offset, mut take: impl FnMut(&Fetched)) -> Result<(), String> {
+        let stream = self.broker.agreed(SCHEMAS.name).filter(|_| self.check_internal().is_ok());
+        let (stream, mut end) = (stream.ok_or("it does not exist")?, None);
+        while end.is_none_or(|end| next < end) {
+            let (start, partition) =
+                (StartPosition::Offset(liftbridge_commitlog::kafka_offset(next)), PartitionId::default());
+            let (isolation, goal) = (Isolation::ReadUncommitted, FetchGoal::Records);
+            let fetch = Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, isolation, goal };
+            let fetched = timeout(FETCH_PATIENCE, self.broker.reading().fetch(Authorized::internal(fetch))).await;
+            let fetched = fetched.map_err(|_| "its leader does not answer")?.map_err(|error| error.to_string())?;
+            take(&fetched);
+            if fetched.next == next && next < *end.get_or_insert(fetched.high_watermark) {
+                return Err("its records are on their way from the archive".to_owned());
+            }
+            (next, end) = (fetched.next, end.or(Some(fetched.high_watermark)));
+        }
+        Ok(())
+    }
+
+    fn take_in(self, fetched: &Fetched) {
+        let mut followed = self.node.schemas.copy.followed.lock();
+        followed.take_in(fetched);
+        let mut known = self.node.schemas.known.lock();
+        known.end = known.end.max(followed.end);
+    }
+
+    /// Looks whether troubles have begun or ended.
+    async fn review(self) {
+        let state = &self.node.schemas;
+        if state.copy.followed.lock().registry.damage().is_some() {
+            // Another replica may have had the records.
+            let mut anew = Followed::default();
+            let is_read = self.read_to_end(Offset::ZERO, |fetched| anew.take_in(fetched)).await.is_ok();
+            let mut followed = state.copy.followed.lock();
+            if is_read && anew.registry.damage().is_none() && anew.end >= followed.end {
+                anew.is_loaded = true;
+                *followed = anew;
+            }
+        }
+        if state.outage.lock().is_some() {
+            // This only notes the outcome.
+            let _ = self.ask_outside(&SchemaName::Id(1)).await;
+        }
+        if !matches!(state.config.source, RegistrySource::Internal) {
+            let (member, own) = (&self.node.member, state.config.source.name());
+            let ids = Vec::from_iter(member.metadata.state().brokers().iter().map(|(id, _)| id.clone()));
+            let reports = join_all(ids.iter().map(|id| member.ask(id, AskReport { with_use: false }))).await;
+            let mut sources = ids.iter().zip(reports).filter_map(|(id, it)| Some((id, it.ok()??.schema_registry)));
+            let other = sources.find(|(_, source)| !source.is_empty() && source != own);
+            *state.disagreement.lock() =
+                other.map(|(id, source)| format!("`schemas.registry` is `{own}` here, and `{source}` on `{id}`"));
+        }
+    }
+}
+
+impl Followed {
+    fn take_in(&mut self, Fetched { start, records, next, is_damaged, .. }: &Fetched) {
+        if *is_damaged || *start < self.end {
+            let (first, end) = if *is_damaged { (start, *next) } else { (start, self.end) };
+            Arc::make_mut(&mut self.registry).on_damage(&format!("offsets {first} to {end} are lost"));
+        }
+        records.iter().for_each(|record| self.apply(record));
+        self.end = *next;
+    }
+}
+
+/// Keeps the copy, until the node is dropped.
+pub(crate) async fn follow_schemas(node: Weak<Node>) {
+    let Some(strong) = node.upgrade() else { return };
+    let (is_wanted, watched) = (Arc::clone(&strong.schemas.copy.is_wanted), Weak::clone(&node));
+    strong.shared_tables.watch(&MEMORY, move || {
+        let table_use =
+            |node: Arc<Node>| node.schemas.copy.followed.lock().holdings.table_use(node.schemas.config.bytes_max);
+        Vec::from_iter(watched.upgrade().map(table_use))
+    });
+    drop(strong);
+    let reviews = async {
+        while let Some(broker) = Node::after(&node, REVIEW_INTERVAL).await.map(Broker::of) {
+            broker.schemas().review().await;
+        }
+    };
+    let rounds = async {
+        loop {
+            let _ = timeout(TICK, is_wanted.notified()).await;
+            let Some(node) = node.upgrade().filter(|node| node.member.lifecycle.is_running()) else { return };
+            Broker::of(node).schemas().run_round().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = rounds => {}
+        () = reviews => {}
+    }
+}

@@ -1,0 +1,304 @@
+//! Checks messages against the schemas of their stream, on the server that has their client.
+//!
+//! A partition gets only what is [`Checked`], so no door can miss the check. It comes before any other receiver.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use liftbridge_commitlog::Content;
+use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
+use liftbridge_schemas::{Encoder, EncoderChoice, Judge, KEY_ID_HEADER, Part, Stop, VALUE_ID_HEADER};
+use liftbridge_types::{Message, SchemaName};
+use tokio::time::Instant;
+
+use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
+use crate::broker::{Broker, SchemaCalls};
+use crate::requests::StreamOutline;
+use crate::streams::{CheckResult, LocalStream, SchemaRules};
+
+/// More bytes are read on a blocking thread.
+const INLINE_BYTES_MAX: usize = 64 * 1024;
+/// The most messages of a batch that a refusal names.
+const REFUSALS_MAX: usize = 100;
+/// How often the log tells of counted messages of one stream.
+const LOG_PAUSE: Duration = Duration::from_secs(60);
+
+/// Messages that their stream takes, as far as schemas go.
+#[derive(Debug)]
+pub struct Checked<T>(T);
+
+impl<T> Checked<T> {
+    /// For a stream without checks, and for what a server writes itself: its own records, dead letters and copies.
+    pub(crate) fn exempt(messages: T) -> Self {
+        Self(messages)
+    }
+
+    /// The messages.
+    pub fn get(&self) -> &T {
+        &self.0
+    }
+
+    pub(crate) fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+/// Why a message cannot go on now.
+#[derive(Debug)]
+pub(crate) enum Unready {
+    Refused(PublishError),
+    /// Its check has to wait: see [`Intake::check`].
+    Waits(Publish),
+}
+
+/// Checks some messages in a row for one stream. It keeps the answers of the registry, so it should not live long.
+#[derive(Debug)]
+pub struct Intake {
+    rules: Arc<SchemaRules>,
+    value: Option<Judge>,
+    key: Option<Judge>,
+    lookups: Lookups,
+    /// Whether the messages are checked again when they are published. Then only refusals are counted.
+    is_rehearsal: bool,
+}
+
+/// One pass over the messages of a request.
+#[derive(Debug, Default)]
+pub(crate) struct Walk {
+    pub(crate) refused: Vec<RefusedMessage>,
+    needs: BTreeSet<SchemaName>,
+    counts: [u64; CheckResult::NAMES.len()],
+    /// Why the first counted message does not fit.
+    counted: Option<String>,
+}
+
+impl SchemaCalls<'_> {
+    /// Lets a door find bad messages before it publishes any. `None` if the stream has no checks.
+    pub fn rehearsal(self, stream: &StreamOutline) -> Option<Intake> {
+        let stream = self.node.replicas.streams.get_by_id(stream.id)?;
+        Intake::of(self.broker, &stream).map(|intake| Intake { is_rehearsal: true, ..intake })
+    }
+}
+
+impl Intake {
+    /// `None` if the stream has no checks.
+    #[inline]
+    pub(crate) fn of(broker: &Broker, stream: &LocalStream) -> Option<Self> {
+        let rules = stream.schemas.as_ref()?;
+        Some(Self::with(rules, Lookups::new(broker, rules.only_counts)))
+    }
+
+    fn with(rules: &Arc<SchemaRules>, lookups: Lookups) -> Self {
+        let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(Judge::new));
+        Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false }
+    }
+
+    /// Whether a message that does not fit is stored.
+    pub fn only_counts(&self) -> bool {
+        self.rules.only_counts
+    }
+
+    /// Whether keys are checked.
+    pub fn checks_keys(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// The encoder for rows. `None` if values are not checked, or if a stream that only counts has no schema now.
+    ///
+    /// # Errors
+    /// When the registry has no such schema, or does not answer.
+    pub async fn encoder(&mut self, choice: &EncoderChoice) -> Result<Option<Encoder>, PublishError> {
+        let (Some(rule), deadline) = (self.rules.value.clone(), Instant::now() + PATIENCE) else { return Ok(None) };
+        loop {
+            let refusal = match Encoder::new(&rule, choice, &self.lookups) {
+                Ok(encoder) => return Ok(Some(encoder)),
+                Err(Stop::Misfit(reason)) => PublishError::Schema { reason },
+                Err(Stop::Needs(name)) if let Some(reason) = self.lookups.failure(&name) => {
+                    PublishError::SchemaUnknown { reason: reason.to_owned() }
+                }
+                Err(Stop::Needs(name)) => {
+                    self.lookups.learn([name].into(), deadline).await;
+                    continue;
+                }
+            };
+            return if self.rules.only_counts { Ok(None) } else { Err(refusal) };
+        }
+    }
+
+    /// Checks a message that is published later.
+    ///
+    /// # Errors
+    /// What its publish would get.
+    pub async fn rehearse(&mut self, message: &Message) -> Result<(), PublishError> {
+        let message = message.clone();
+        let (bytes, deadline) = (message.payload_bytes(), Instant::now() + PATIENCE);
+        let ((), walk) = self.run(bytes, deadline, move |intake, walk| intake.look(walk, 0, (&message).into())).await;
+        walk.refused.into_iter().next().map_or(Ok(()), |first| Err(first.refusal))
+    }
+
+    /// Checks a request, unless that would have to wait.
+    #[inline]
+    pub(crate) fn check_now(intake: Option<&mut Self>, request: Publish) -> Result<Checked<Publish>, Unready> {
+        let Some(intake) = intake else { return Ok(Checked(request)) };
+        if intake.is_slow(request.payload_bytes()) {
+            return Err(Unready::Waits(request));
+        }
+        intake.check_inline(request)
+    }
+
+    /// The same, however large it is.
+    pub(crate) fn check_inline(&mut self, request: Publish) -> Result<Checked<Publish>, Unready> {
+        let mut walk = Walk::default();
+        self.look_at_all(&mut walk, &request);
+        if !walk.is_final() {
+            return Err(Unready::Waits(request));
+        }
+        self.count(&mut walk);
+        walk.verdict(request).map_err(Unready::Refused)
+    }
+
+    /// Checks a request. Waits for the registry, at most until `deadline`.
+    pub(crate) async fn check(
+        intake: Option<&mut Self>,
+        request: Publish,
+        deadline: Option<Instant>,
+    ) -> Result<Checked<Publish>, PublishError> {
+        let Some(intake) = intake else { return Ok(Checked(request)) };
+        let request = match Self::check_now(Some(intake), request) {
+            Ok(checked) => return Ok(checked),
+            Err(Unready::Refused(refusal)) => return Err(refusal),
+            Err(Unready::Waits(request)) => request,
+        };
+        let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
+        // Boxed, because every publish would carry the large future of this rare case.
+        let running =
+            intake.run(request.payload_bytes(), deadline, move |intake, walk| intake.look_at_all(walk, &copy));
+        Box::pin(running).await.1.verdict(request)
+    }
+
+    /// Checks a batch of so many bytes. `read` shows each of its messages to [`Self::look`].
+    pub(crate) async fn check_batch<T: Send + 'static, E: Send + 'static>(
+        mut self,
+        bytes: usize,
+        read: impl Fn(&mut Self, &mut Walk) -> Result<T, E> + Send + 'static,
+        refusal: impl FnOnce(Vec<RefusedMessage>) -> E,
+    ) -> Result<Checked<T>, E> {
+        let read =
+            move |intake: &mut Self, walk: &mut Walk| read(intake, walk).inspect_err(|_| *walk = Walk::default());
+        let (batch, walk) = self.run(bytes, Instant::now() + PATIENCE, read).await;
+        if walk.refused.is_empty() { batch.map(Checked) } else { Err(refusal(walk.refused)) }
+    }
+
+    fn is_slow(&self, bytes: usize) -> bool {
+        bytes > INLINE_BYTES_MAX && [&self.rules.value, &self.rules.key].into_iter().flatten().any(|it| it.reads_all())
+    }
+
+    /// Repeats `read` until it lacks no schema.
+    async fn run<T: Send + 'static>(
+        &mut self,
+        bytes: usize,
+        deadline: Instant,
+        mut read: impl FnMut(&mut Self, &mut Walk) -> T + Send + 'static,
+    ) -> (T, Walk) {
+        loop {
+            let mut walk = Walk::default();
+            let result;
+            if self.is_slow(bytes) {
+                let mut twin = Self::with(&self.rules, self.lookups.clone());
+                (result, read, walk) = match spawn_blocking(move || (read(&mut twin, &mut walk), read, walk)).await {
+                    Ok(done) => done,
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    // The runtime is ending, and this task with it.
+                    Err(_) => std::future::pending().await,
+                };
+            } else {
+                result = read(self, &mut walk);
+            }
+            if walk.is_final() {
+                self.count(&mut walk);
+                return (result, walk);
+            }
+            self.lookups.learn(walk.needs, deadline).await;
+        }
+    }
+
+    fn look_at_all(&mut self, walk: &mut Walk, request: &Publish) {
+        request.messages().zip(0..).for_each(|(message, index)| self.look(walk, index, message.into()));
+    }
+
+    /// Judges the message at this position of its request.
+    #[inline]
+    pub(crate) fn look(&mut self, walk: &mut Walk, index: u32, content: Content<'_>) {
+        match self.judge(content) {
+            Ok(()) => walk.counts[CheckResult::Passed as usize] += 1,
+            Err(stop) => self.note_stop(walk, index, stop),
+        }
+    }
+
+    #[inline]
+    fn judge(&mut self, content: Content<'_>) -> Result<(), Stop> {
+        let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
+        if let Some((judge, key)) = self.key.as_mut().zip(content.key()) {
+            judge.judge(part(key, KEY_ID_HEADER), &self.lookups)?;
+        }
+        match self.value.as_mut().filter(|_| !content.is_tombstone()) {
+            Some(judge) => judge.judge(part(content.value(), VALUE_ID_HEADER), &self.lookups),
+            None => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn note_stop(&self, walk: &mut Walk, index: u32, stop: Stop) {
+        let accepts = self.rules.only_counts || self.lookups.broker.schemas().config().accepts_unjudged;
+        let (result, refusal) = match stop {
+            Stop::Misfit(reason) if self.rules.only_counts => {
+                walk.counted.get_or_insert(reason);
+                (CheckResult::Counted, None)
+            }
+            Stop::Misfit(reason) => (CheckResult::Refused, Some(PublishError::Schema { reason })),
+            Stop::Needs(name) => match self.lookups.failure(&name) {
+                Some(_) if accepts => (CheckResult::Unjudged, None),
+                Some(reason) => (CheckResult::Unavailable, Some(PublishError::SchemaUnknown { reason: reason.into() })),
+                None => return walk.needs.extend((walk.needs.len() < NAMES_MAX).then_some(name)),
+            },
+        };
+        walk.counts[result as usize] += 1;
+        let named = refusal.filter(|_| walk.refused.len() < REFUSALS_MAX);
+        walk.refused.extend(named.map(|refusal| RefusedMessage { index, refusal }));
+    }
+
+    fn count(&self, walk: &mut Walk) {
+        if self.is_rehearsal && walk.refused.is_empty() {
+            return;
+        }
+        let totals = &self.rules.counts;
+        for (total, count) in totals.results.iter().zip(walk.counts).filter(|(_, count)| *count > 0) {
+            total.fetch_add(count, Ordering::Relaxed);
+        }
+        let Some(reason) = walk.counted.take() else { return };
+        let mut logged_at = totals.logged_at.lock();
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
+            *logged_at = Some(Instant::now());
+            tracing::warn!(stream = %self.rules.stream, "a message is stored although it does not fit: {reason}");
+        }
+    }
+}
+
+impl Walk {
+    /// One refusal refuses the whole request.
+    fn is_final(&self) -> bool {
+        self.needs.is_empty() || !self.refused.is_empty()
+    }
+
+    fn verdict(self, request: Publish) -> Result<Checked<Publish>, PublishError> {
+        match self.refused.into_iter().next() {
+            None => Ok(Checked(request)),
+            Some(first @ RefusedMessage { refusal: PublishError::Schema { .. }, .. }) if request.rest.is_some() => {
+                Err(PublishError::Schema { reason: first.to_string() })
+            }
+            Some(first) => Err(first.refusal),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The answers of the registry for one request: those that the server keeps, and those that it has waited for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_schemas::{Answer, Find};
+use liftbridge_types::SchemaName;
+use tokio::time::{Instant, timeout_at};
+
+use super::asking::ASK_INTERVAL;
+use crate::broker::Broker;
+
+/// How long a request waits for the registry.
+pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+/// After this time an answer of an outside registry is refreshed. It stays in use meanwhile, and if that fails.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The most names that are asked for at once, and the most answers of one request.
+pub(super) const NAMES_MAX: usize = 64;
+const ANSWERS_MAX: usize = 1024;
+
+#[derive(Clone, Debug)]
+pub(super) struct Lookups {
+    pub(super) broker: Broker,
+    own: BTreeMap<SchemaName, Result<Answer, String>>,
+    /// Whether an answer of the last second counts as fresh, because it causes no refusal.
+    trusts_recent: bool,
+}
+
+impl Lookups {
+    pub(super) fn new(broker: &Broker, trusts_recent: bool) -> Self {
+        Self { broker: broker.clone(), own: BTreeMap::new(), trusts_recent }
+    }
+
+    /// Why there is no answer, if the registry was asked.
+    pub(super) fn failure(&self, name: &SchemaName) -> Option<&str> {
+        match self.own.get(name) {
+            Some(Err(reason)) => Some(reason),
+            None if self.own.len() >= ANSWERS_MAX => Some("the request names too many schemas"),
+            _ => None,
+        }
+    }
+
+    /// Holds the schema that the server has for this name.
+    pub(super) fn keep(&mut self, name: SchemaName) {
+        if !self.own.contains_key(&name) && self.own.len() < ANSWERS_MAX {
+            let answer = self.find(&name).filter(|answer| answer.found.is_some());
+            self.own.extend(answer.map(|answer| (name, Ok(answer))));
+        }
+    }
+
+    /// Waits for a better answer about each name, or for a [failure](Self::failure).
+    pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, deadline: Instant) {
+        let ask = async |name: SchemaName| {
+            let needs_fresh = self.find(&name).is_some();
+            let answer = timeout_at(deadline, self.broker.schemas().answer(name.clone(), needs_fresh)).await;
+            (name, answer.unwrap_or_else(|_| Err("the registry does not answer in time".to_owned())))
+        };
+        let answers = join_all(names.into_iter().map(ask)).await;
+        self.own.extend(answers);
+    }
+}
+
+impl Find for Lookups {
+    fn find(&self, name: &SchemaName) -> Option<Answer> {
+        if let Some(Ok(answer)) = self.own.get(name) {
+            return Some(answer.clone());
+        }
+        let mut known = self.broker.node.schemas.known.lock();
+        let kept = known.get(name)?;
+        if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= REFRESH_INTERVAL {
+            kept.refreshed_at = Instant::now();
+            let (broker, name) = (self.broker.clone(), name.clone());
+            self.broker.node.runtime.spawn(async move { broker.schemas().answer(name, true).await });
+        }
+        Some(Answer {
+            found: kept.found.clone(),
+            is_fresh: self.trusts_recent && kept.asked_at.elapsed() < ASK_INTERVAL,
+        })
+    }
+}

@@ -30,6 +30,7 @@ mod rechecks;
 mod refusal;
 mod remote_users;
 mod room;
+mod schemas;
 mod sharing;
 mod standing;
 mod subject_ways;

@@ -18,12 +18,12 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{browsers, login, publish, queues, read};
+use super::{browsers, login, publish, queues, read, registry};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
 const PUBLISH: &[&str] = &["ack", "partition", "bad_rows", "ttl", "expected_offset", "offsets", "timeout"];
-const KEY: &[&str] = &["key_field"];
+const ROWS: &[&str] = &["key_field", "schema_version", "message", "extra"];
 const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "types", "short_rows", "quotes"];
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
 const JSON: &[&str] = &["split", "items", "as"];
@@ -50,16 +50,20 @@ enum Handler {
 type Route = (&'static str, Handler, Known);
 
 const ROUTES: &[Route] = &[
-    ("/v1/streams/{stream}/publish", Handler::Publish(None), &[PUBLISH, KEY, CSV, LINE_PROTOCOL, JSON, RAW]),
-    ("/v1/streams/{stream}/publish/csv", Handler::Publish(Some(Format::Csv)), &[PUBLISH, KEY, CSV]),
+    ("/v1/streams/{stream}/publish", Handler::Publish(None), &[PUBLISH, ROWS, CSV, LINE_PROTOCOL, JSON, RAW]),
+    ("/v1/streams/{stream}/publish/csv", Handler::Publish(Some(Format::Csv)), &[PUBLISH, ROWS, CSV]),
     (
         "/v1/streams/{stream}/publish/lineprotocol",
         Handler::Publish(Some(Format::LineProtocol)),
-        &[PUBLISH, KEY, LINE_PROTOCOL],
+        &[PUBLISH, ROWS, LINE_PROTOCOL],
     ),
-    ("/v1/streams/{stream}/publish/msgpack", Handler::Publish(Some(Format::Msgpack)), &[PUBLISH, KEY]),
-    ("/v1/streams/{stream}/publish/msgpack-columnar", Handler::Publish(Some(Format::MsgpackColumnar)), &[PUBLISH, KEY]),
-    ("/v1/streams/{stream}/publish/json", Handler::Publish(Some(Format::Json)), &[PUBLISH, KEY, JSON]),
+    ("/v1/streams/{stream}/publish/msgpack", Handler::Publish(Some(Format::Msgpack)), &[PUBLISH, ROWS]),
+    (
+        "/v1/streams/{stream}/publish/msgpack-columnar",
+        Handler::Publish(Some(Format::MsgpackColumnar)),
+        &[PUBLISH, ROWS],
+    ),
+    ("/v1/streams/{stream}/publish/json", Handler::Publish(Some(Format::Json)), &[PUBLISH, ROWS, JSON]),
     ("/v1/streams/{stream}/publish/raw", Handler::Publish(Some(Format::Raw)), &[PUBLISH, RAW]),
     ("/v1/streams/{stream}/messages", Handler::Read, &[READ]),
     ("/v1/queues/{queue}/take", Handler::Take, &[&["limit", "wait", "values"]]),
@@ -90,13 +94,19 @@ impl Handler {
 pub(super) fn routes(api: Option<Arc<Api>>) -> Router {
     let Some(api) = api else {
         let off = async || Refusal::new(Code::NotFound, "the HTTP API is off: set `http.api: on` on the server");
-        return ROUTES.iter().fold(Router::new(), |router, (path, ..)| router.route(path, any(off)));
+        let paths = ROUTES.iter().map(|(path, ..)| (*path).to_owned()).chain(registry::paths());
+        return paths.fold(Router::new(), |router, path| router.route(&path, any(off)));
     };
-    let router = ROUTES.iter().fold(Router::new(), |router, route| {
+    let router = ROUTES.iter().fold(registry::routes(), |router, route| {
         router.route(route.0, any(move |State(api): State<Arc<Api>>, request: Request| answer(api, route, request)))
     });
     let unknown = async || Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them");
     router.layer(middleware::from_fn_with_state(Arc::clone(&api), guard)).fallback(unknown).with_state(api)
+}
+
+/// The routes of a port that has only the registry of schemas.
+pub(super) fn registry_routes(api: Arc<Api>) -> Router {
+    registry::routes_alone().layer(middleware::from_fn_with_state(Arc::clone(&api), guard)).with_state(api)
 }
 
 async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {

@@ -12,6 +12,7 @@ mod foreign_pages;
 mod groups;
 mod messages;
 mod queues;
+mod schemas;
 mod session;
 mod streams;
 mod transactions;
@@ -54,6 +55,7 @@ const FILES: &[(&str, &str)] = files![
     "message.js",
     "groups.js",
     "queues.js",
+    "schemas.js",
     "cluster.js",
     "transactions.js",
     "access.js",
@@ -141,6 +143,8 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "queues" => queues::list(&call).await?,
                 "queue" => queues::describe(&call).await?,
                 "dead" => queues::dead_letters(&call).await?,
+                "subjects" => schemas::list(&call).await?,
+                "schema" => schemas::describe(&call).await?,
                 "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,
                 "decision" => access::decision(&call)?,

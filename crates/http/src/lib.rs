@@ -1,4 +1,5 @@
-//! The HTTP listener: health, readiness and metrics, the API for publishing and reading, and the web console.
+//! The HTTP listener: health, readiness and metrics, the API for publishing and reading, the REST API of schemas,
+//! and the web console.
 //!
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 
@@ -17,6 +18,7 @@ mod publish;
 mod queues;
 mod read;
 mod refusal;
+mod registry;
 mod serve;
 #[cfg(test)]
 mod tests;

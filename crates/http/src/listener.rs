@@ -38,6 +38,20 @@ pub struct HttpConfig {
     pub gate: Gate,
 }
 
+impl HttpConfig {
+    async fn listen(&self, name: &'static str) -> Result<Listener, BindError> {
+        let config = ListenerConfig {
+            name,
+            protocol: Protocol::Http { takes_certificates: self.tls == HttpTls::Mutual },
+            entrance: self.gate.entrance(Door::Http, self.connections_max),
+            takes_turns: true,
+            refusal: REFUSAL,
+            tls: self.certificates.clone().filter(|_| self.tls != HttpTls::None),
+        };
+        Listener::bind(&self.address, config).await
+    }
+}
+
 /// A running HTTP listener.
 #[derive(Debug)]
 pub struct HttpListener {
@@ -51,17 +65,9 @@ impl HttpListener {
     /// # Errors
     /// When the server cannot listen on the address.
     pub async fn bind(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
+        let listener = config.listen("http").await?;
         let HttpConfig { tls, message_bytes_max, inspector, are_metrics_open, gate, .. } = config;
         let is_encrypted = tls != HttpTls::None;
-        let listener_config = ListenerConfig {
-            name: "http",
-            protocol: Protocol::Http { takes_certificates: tls == HttpTls::Mutual },
-            entrance: gate.entrance(Door::Http, config.connections_max),
-            takes_turns: true,
-            refusal: REFUSAL,
-            tls: config.certificates.filter(|_| is_encrypted),
-        };
-        let listener = Listener::bind(&config.address, listener_config).await?;
         let bound = Self { address: listener.address(), backend: Arc::default() };
         let is_on_loopback = bound.address.ip().is_loopback();
         let new_api =
@@ -80,6 +86,20 @@ impl HttpListener {
         };
         let server = HttpServer::new(state, config.api.map(new_api), console, tls);
         lifetime.tasks.spawn(listener.run(lifetime.clone(), server));
+        Ok(bound)
+    }
+
+    /// Binds the address for the REST API of schemas alone.
+    ///
+    /// # Errors
+    /// When the server cannot listen on the address.
+    pub async fn bind_registry(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
+        let listener = config.listen("schemas").await?;
+        let bound = Self { address: listener.address(), backend: Arc::default() };
+        let (is_on_loopback, backend) = (bound.address.ip().is_loopback(), Arc::clone(&bound.backend));
+        let api = config.api.unwrap_or_default();
+        let api = Api::new(api, config.message_bytes_max, is_on_loopback, backend, lifetime.clone());
+        lifetime.tasks.spawn(listener.run(lifetime.clone(), HttpServer::of_registry(config.gate, api, config.tls)));
         Ok(bound)
     }
 

@@ -11,12 +11,15 @@ pub(crate) const HTTP_BODY_BYTES: &str = "liftbridge_http_body_bytes_total";
 pub(crate) const HTTP_EXPANDED: &str = "liftbridge_http_expansion_refused_total";
 /// Open event streams and WebSockets. Label: `kind`, `events` or `websocket`.
 pub(crate) const HTTP_READERS: &str = "liftbridge_http_readers";
+/// Labels: `call`; `code`, which is 200 or the `error_code`.
+pub(crate) const SCHEMA_REQUESTS: &str = "liftbridge_schema_requests_total";
 
 /// Registers a description of each metric.
 pub fn describe_metrics() {
     describe_counter!(HTTP_ROWS, "Rows of HTTP requests, by format and outcome.");
     describe_counter!(HTTP_EXPANDED, "HTTP bodies that were refused because they expand too far.");
     describe_counter!(HTTP_BODY_BYTES, Unit::Bytes, "Bytes of HTTP request bodies, before and after decompression.");
+    describe_counter!(SCHEMA_REQUESTS, "Requests to the REST API of schemas, by call and code.");
     describe_gauge!(HTTP_READERS, "Open event streams and WebSockets.");
 }
 

@@ -5,6 +5,7 @@
 
 mod body;
 mod expansion;
+mod fitting;
 mod held;
 mod idempotency;
 mod payment;
@@ -32,7 +33,8 @@ use super::login::Asker;
 use super::parameters::{Known, header_text};
 use super::refusal::{Code, Refusal, json_line};
 use crate::metric_names::HTTP_ROWS;
-pub(super) use body::RequestBody;
+pub(super) use body::{RequestBody, SmallBody};
+use fitting::Fitting;
 use held::HeldBody;
 pub(super) use idempotency::Idempotency;
 use payment::Payment;
@@ -94,6 +96,7 @@ pub(super) async fn ingest(
     let caller: Caller = api.caller(&asker).await?;
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
+    let mut fitting = Fitting::new(&caller, &stream, plan).await?;
     caller.wait_for_turn(Limit::Produce).await?;
     let mut payment = Payment::new(&caller);
     let held = HeldBody::read(api, asker.visitor()?, caller.gate.owner(), body)
@@ -111,8 +114,8 @@ pub(super) async fn ingest(
     let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
     // A quota needs the size of the rows in advance.
     if is_checked || (held.is_whole && caller.gate.quota(Limit::Produce).is_some()) {
-        let mut parser = Parser::new(plan.options.clone());
-        let checked = check_rows(plan, routing, &held, &mut parser, (body.sent_bytes(), caller.gate.owner())).await;
+        let (mut parser, sender) = (fitting.parser(plan), (body.sent_bytes(), caller.gate.owner()));
+        let checked = check_rows(plan, routing, &held, &mut parser, &mut fitting, sender).await;
         let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
         if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {
             payment.pay_refused(bytes);
@@ -122,9 +125,10 @@ pub(super) async fn ingest(
         payment.pay_whole(&caller, bytes).await?;
     }
     let mut storing = Storing::new(api, &caller, &stream, plan, payment);
-    let mut parser = Parser::new(plan.options.clone());
-    let passed = pass_rows(&mut parser, routing, &mut held, body, &mut storing).await;
+    let mut parser = fitting.parser(plan);
+    let passed = pass_rows(&mut parser, &mut fitting, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
+    report.schema_id = fitting.schema_id();
     report.columns = parser.columns().map(<[String]>::to_vec);
     count_rows("published", report.published - report.duplicates);
     count_rows("bad", report.refused.count);
@@ -146,6 +150,7 @@ async fn check_rows(
     routing: Routing<'_>,
     held: &HeldBody,
     parser: &mut Parser,
+    fitting: &mut Fitting,
     (sent_bytes, owner): (u64, &Owner),
 ) -> Result<(), Refusal> {
     let too_many =
@@ -156,8 +161,9 @@ async fn check_rows(
     let mut count = 0;
     for piece in held.pieces().map(Some).chain([None]) {
         feed(parser, piece);
-        while let Some(row) = routing.next_row(parser) {
+        while let Some(mut row) = routing.next_row(parser) {
             expansion::check(parser, sent_bytes, owner)?;
+            fitting.rehearse(parser, &mut row).await?;
             match row {
                 Ok((partition, _)) => {
                     routing.check_writable(partition)?;
@@ -169,12 +175,16 @@ async fn check_rows(
             consume_budget().await;
         }
     }
+    if !plan.skips_bad_rows {
+        fitting.end_rehearsal();
+    }
     if plan.lists_offsets && count > LISTED_OFFSETS_MAX { Err(too_many()) } else { Ok(()) }
 }
 
 /// Hands the rows of the held pieces to the broker, and then those of the rest of the body.
 async fn pass_rows(
     parser: &mut Parser,
+    fitting: &mut Fitting,
     routing: Routing<'_>,
     held: &mut HeldBody,
     body: &mut RequestBody,
@@ -196,8 +206,9 @@ async fn pass_rows(
         };
         feed(parser, piece.as_deref());
         storing.follow(parser, body.sent_bytes()).await?;
-        while let Some(row) = routing.next_row(parser) {
+        while let Some(mut row) = routing.next_row(parser) {
             storing.follow(parser, body.sent_bytes()).await?;
+            fitting.rehearse(parser, &mut row).await?;
             storing.add(row).await?;
             consume_budget().await;
         }

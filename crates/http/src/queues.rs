@@ -16,7 +16,7 @@ use crate::context::{Api, name_in};
 use crate::login::Asker;
 use crate::parameters::{Known, Parameters};
 use crate::publish::RequestBody;
-use crate::read::write_message;
+use crate::read::{Values, write_message};
 use crate::refusal::{Code, Refusal, json_line};
 
 /// The most bytes of the body of a `settle`.
@@ -52,7 +52,7 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
     let limit =
         parameters.number("limit", 1..=TAKE_MESSAGES_MAX.into())?.and_then(|it| it.try_into().ok()).unwrap_or(1);
     let wait = Duration::from_secs(parameters.number("wait", 0..=TAKE_WAIT_MAX.as_secs())?.unwrap_or(0));
-    let embeds_json = parameters.is("values", "json", "text")?;
+    let values = Values::of(&mut parameters)?;
     let (caller, name) = (api.caller(&Asker::of(head)).await?, name_in(head));
     let taking = api.lifetime.stopping.run_until_cancelled(caller.gate.take(&caller.broker, &name, limit, wait));
     let Taken { messages, lock } = taking.await.ok_or_else(Refusal::stopping)??;
@@ -63,7 +63,8 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         let start =
             format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
         json.extend_from_slice(start.as_bytes());
-        write_message(record, &route.partition_subject, embeds_json, &mut json);
+        let decoding = values.decoding(&caller, route.stream.as_str(), std::slice::from_ref(record)).await;
+        write_message(record, &route.partition_subject, values, decoding.as_ref(), &mut json);
         json.push(b'}');
     }
     json.extend_from_slice(format!("],\"lock_ms\":{}}}\n", lock.as_millis()).as_bytes());
@@ -75,23 +76,12 @@ pub(crate) async fn settle(api: &Api, known: Known, head: &Parts, body: Body) ->
     Parameters::parse(head.uri.query(), known)?;
     let (broker, asker) = (api.started().await?, Asker::of(head));
     let used = asker.log_in().await?.use_queue(broker, &name_in(head)).await?;
-    let (mut body, mut bytes) = (RequestBody::new(head, body, api.lifetime.stopping.clone()), Vec::new());
-    let mut room = asker.visitor()?.claim();
-    while let Some(piece) = body.next_piece().await? {
-        if bytes.len() + piece.len() > BODY_BYTES_MAX {
-            return Err(Refusal::new(Code::TooLarge, format!("the body has more than {BODY_BYTES_MAX} bytes")));
-        }
-        // The outcomes take about as much memory as their text.
-        room.try_resize(2 * (bytes.len() + piece.len()) + body.decompressor_bytes())
-            .then_some(())
-            .ok_or_else(|| room.refuse())?;
-        bytes.extend_from_slice(&piece);
-    }
+    let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
+    let body = body.read_small(asker.visitor()?, BODY_BYTES_MAX).await?;
     let example = r#"[{"ticket":"…","outcome":"ack"}]"#;
-    let outcomes: Vec<Outcome> = serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
-        .map_err(|error| {
-            Refusal::new(Code::BadBody, format!("the body is a list such as {example}: {:.300}", error.to_string()))
-        })?;
+    let outcomes: Vec<Outcome> = serde_json::from_slice(body.text()).map_err(|error| {
+        Refusal::new(Code::BadBody, format!("the body is a list such as {example}: {:.300}", error.to_string()))
+    })?;
     let verdict = |Outcome { ticket, outcome, error, delay_ms }: Outcome| {
         Ok((
             ticket.parse()?,

@@ -9,7 +9,7 @@ mod request;
 mod socket;
 mod source;
 
-pub(crate) use item::write_message;
+pub(crate) use item::{Values, write_message};
 
 use std::sync::Arc;
 

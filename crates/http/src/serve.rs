@@ -98,6 +98,12 @@ impl HttpServer {
             routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
         }
     }
+
+    /// Only the routes of the registry of schemas.
+    pub(crate) fn of_registry(gate: Gate, api: Api, tls: HttpTls) -> Self {
+        let routes_without_certificate = (tls == HttpTls::Mutual).then(|| Router::new().fallback(certificate_required));
+        Self { gate, routes: api::registry_routes(Arc::new(api)), routes_without_certificate }
+    }
 }
 
 impl Serve for HttpServer {

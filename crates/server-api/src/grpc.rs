@@ -1,7 +1,7 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
 //! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Transactions`,
-//! `Queues`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the
+//! `Queues`, `Schemas`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the
 //! answer.
 
 mod access;
@@ -33,6 +33,7 @@ mod queues;
 mod read;
 mod request_body;
 mod request_messages;
+mod schemas;
 mod serve;
 mod service;
 mod socket;

@@ -10,8 +10,9 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt as _, stream};
-use liftbridge_broker::{Record, record_bytes};
-use liftbridge_types::TimeText;
+use liftbridge_broker::{Decoding, Record, record_bytes};
+use liftbridge_schemas::Decoded;
+use liftbridge_types::{SchemaName, TimeText};
 use memchr::memmem;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
@@ -51,13 +52,32 @@ impl Filter {
         Self { key, text, header }
     }
 
+    /// The view of a message that passes. The text is searched in the decoded value, if there is one.
+    fn view(&self, partition: u32, record: &Record, decoding: Option<&Decoding>) -> Option<Value> {
+        let decode = || decoding?.decode(record);
+        let decoded = if self.text.is_empty() { None } else { decode() };
+        let searched = if let Some(Ok(decoded)) = &decoded { decoded.json.as_bytes() } else { &record.value };
+        if !self.passes(record) || memmem::find(searched, self.text.as_bytes()).is_none() {
+            return None;
+        }
+        let mut view = view(partition, record);
+        match decoded.or_else(decode) {
+            Some(Ok(Decoded { schema_id, json })) => {
+                (view["schema_id"], view["decoded"]) = (schema_id.into(), bytes(json.as_bytes(), VALUE_BYTES_MAX));
+            }
+            // Most streams have no schema, and that is no error.
+            Some(Err(reason)) if SchemaName::id_in(&record.value).is_some() => view["decode_error"] = reason.into(),
+            _ => {}
+        }
+        Some(view)
+    }
+
     fn passes(&self, record: &Record) -> bool {
         let (name, value) =
             self.header.split_once('=').map_or((&*self.header, None), |(name, value)| (name, Some(value)));
         let mut headers = record.headers.iter();
         (self.key.is_empty() || record.key.as_deref() == Some(self.key.as_bytes()))
             && (name.is_empty() || headers.any(|it| it.name == name && value.is_none_or(|value| it.value == value)))
-            && memmem::find(&record.value, self.text.as_bytes()).is_some()
     }
 }
 
@@ -80,9 +100,10 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
         match reader.take_item() {
             Some((partition, Item::Message(record))) => {
                 read_bytes += record_bytes(&record);
-                if filter.passes(&record) {
-                    found_bytes += record_bytes(&record).min(VALUE_BYTES_MAX * 3);
-                    found.push((record.time, view(partition, &record)));
+                if let Some(view) = filter.view(partition, &record, reader.decoding()) {
+                    let decoded_bytes = view["decoded"]["base64"].as_str().map_or(0, str::len);
+                    found_bytes += record_bytes(&record).min(VALUE_BYTES_MAX * 3) + decoded_bytes;
+                    found.push((record.time, view));
                 }
             }
             Some((_, Item::Gap(_))) => {}
@@ -158,15 +179,13 @@ impl Live {
             (self.second, self.taken) = (Instant::now(), 0);
         }
         while let Some((partition, item)) = self.reader.take_item() {
-            match item {
-                Item::Message(record) if self.filter.passes(&record) => {
-                    self.taken += 1;
-                    match self.taken {
-                        ..=LIVE_MESSAGES_PER_SECOND => self.messages.push(view(partition, &record)),
-                        _ => self.skipped += 1,
-                    }
-                }
-                Item::Message(_) | Item::Gap(_) => {}
+            let Item::Message(record) = item else { continue };
+            let is_shown = self.taken < LIVE_MESSAGES_PER_SECOND;
+            if !is_shown && self.filter.text.is_empty() {
+                self.skipped += u64::from(self.filter.passes(&record));
+            } else if let Some(view) = self.filter.view(partition, &record, self.reader.decoding()) {
+                self.taken += 1;
+                if is_shown { self.messages.push(view) } else { self.skipped += 1 }
             }
         }
     }
@@ -195,13 +214,11 @@ pub(super) async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
     }
 }
 
+fn bytes(bytes: &[u8], most: usize) -> Value {
+    json!({ "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]), "size": bytes.len() })
+}
+
 pub(super) fn view(partition: u32, record: &Record) -> Value {
-    let bytes = |bytes: &[u8], most: usize| {
-        json!({
-            "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]),
-            "size": bytes.len(),
-        })
-    };
     let headers =
         record.headers.iter().take(HEADERS_MAX).map(|it| [&it.name, &it.value].map(|part| bytes(part, NAME_BYTES_MAX)));
     json!({

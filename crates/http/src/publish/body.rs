@@ -37,6 +37,20 @@ pub(crate) struct RequestBody {
     decompressed_bytes: Counter,
 }
 
+/// A whole body of JSON, and the room for it and for what is parsed from it.
+#[derive(Debug)]
+pub(crate) struct SmallBody {
+    bytes: Vec<u8>,
+    _room: liftbridge_pool::Claim,
+}
+
+impl SmallBody {
+    /// Without a byte order mark.
+    pub(crate) fn text(&self) -> &[u8] {
+        self.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.bytes)
+    }
+}
+
 impl RequestBody {
     pub(crate) fn new(head: &Parts, body: Body, stopping: CancellationToken) -> Self {
         let name = header_text(&head.headers, "content-encoding");
@@ -54,6 +68,26 @@ impl RequestBody {
             received_bytes: counter!(HTTP_BODY_BYTES, "stage" => "received"),
             decompressed_bytes: counter!(HTTP_BODY_BYTES, "stage" => "decompressed"),
         }
+    }
+
+    /// Reads the whole body, within the room of the client's connection.
+    pub(crate) async fn read_small(
+        &mut self,
+        visitor: &liftbridge_gate::Visitor,
+        bytes_max: usize,
+    ) -> Result<SmallBody, Refusal> {
+        let (mut bytes, mut room) = (Vec::new(), visitor.claim());
+        while let Some(piece) = self.next_piece().await? {
+            if bytes.len() + piece.len() > bytes_max {
+                return Err(Refusal::new(Code::TooLarge, format!("the body has more than {bytes_max} bytes")));
+            }
+            // What is parsed takes about as much memory as its text.
+            if !room.try_resize(2 * (bytes.len() + piece.len()) + self.decompressor_bytes()) {
+                return Err(room.refuse().into());
+            }
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(SmallBody { bytes, _room: room })
     }
 
     pub(super) fn check_encoding(&self) -> Result<(), Refusal> {

@@ -10,6 +10,7 @@ use liftbridge_ingest_formats::{
     Quotes,
 };
 use liftbridge_listener::StoredContext;
+use liftbridge_schemas::EncoderChoice;
 use liftbridge_types::{AckPolicy, Header, TIME_TO_LIVE_HEADER, time_to_live};
 
 use super::held::HeldBody;
@@ -28,6 +29,9 @@ const TIMEOUT_MAX: u64 = 300;
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(super) options: Options,
+    /// For a stream with a schema: what encodes the rows, and whether fields that it lacks are left out.
+    pub(super) schema: EncoderChoice,
+    pub(super) drops_extra: bool,
     pub(crate) ack_policy: AckPolicy,
     pub(crate) skips_bad_rows: bool,
     pub(super) partition: Option<u32>,
@@ -48,6 +52,8 @@ impl Plan {
     pub(crate) fn new(api: &Api, layout: Layout) -> Self {
         Self {
             options: Options { message_bytes_max: api.message_bytes_max, ..Options::new(layout) },
+            schema: EncoderChoice::default(),
+            drops_extra: false,
             ack_policy: AckPolicy::All,
             skips_bad_rows: false,
             partition: None,
@@ -90,6 +96,10 @@ impl Plan {
         if format != Format::Raw {
             let name = |name: &str| (!name.is_empty()).then(|| name.to_owned());
             options.key_field = parameters.value("key_field", "the name of a field", name)?;
+            let version = |text: &str| text.parse().ok().filter(|version| *version > 0);
+            plan.schema.version = parameters.value("schema_version", "a number from 1", version)?;
+            plan.schema.message = parameters.value("message", "the name of a record or message", name)?;
+            plan.drops_extra = parameters.is("extra", "drop", "refuse")?;
         }
         if options.layout == Layout::Whole {
             let content_type = head.headers.get("content-type").filter(|_| !media.says_nothing());

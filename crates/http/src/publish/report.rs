@@ -36,6 +36,9 @@ pub(crate) struct Report {
     pub(super) partitions: Option<BTreeMap<u32, PartitionReport>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) columns: Option<Vec<String>>,
+    /// The schema that has encoded the rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_id: Option<i32>,
     /// The partition and the offset of each published row.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) offsets: Option<Vec<(u32, u64)>>,

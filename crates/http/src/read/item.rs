@@ -6,10 +6,40 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_broker::Record;
+use liftbridge_broker::{Decoding, Record};
 use liftbridge_ingest_formats::write_json_text;
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, TimeText};
 use serde::de::IgnoredAny;
+
+use crate::context::Caller;
+use crate::parameters::Parameters;
+use crate::refusal::Refusal;
+
+/// How values are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Values {
+    Text,
+    /// A value that is JSON is embedded.
+    Json,
+    /// A value becomes JSON by its schema.
+    Decoded,
+}
+
+impl Values {
+    pub(crate) fn of(parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let all = [("text", Self::Text), ("json", Self::Json), ("decoded", Self::Decoded)];
+        let named = |text: &str| all.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, it)| *it);
+        Ok(parameters.value("values", "`text`, `json` or `decoded`", named)?.unwrap_or(Self::Text))
+    }
+
+    /// The schemas of these messages, if they are needed.
+    pub(crate) async fn decoding(self, caller: &Caller, stream: &str, records: &[Record]) -> Option<Decoding> {
+        if self != Self::Decoded || records.is_empty() {
+            return None;
+        }
+        Some(Box::pin(caller.gate.decoding(&caller.broker, stream, records)).await)
+    }
+}
 
 /// A message, or the news that some are missing.
 #[derive(Debug)]
@@ -39,21 +69,21 @@ pub(super) enum GapReason {
 pub(super) struct ItemWriter {
     /// The number and the subject of each partition.
     partitions: Vec<(PartitionId, Subject)>,
-    embeds_json: bool,
+    pub(super) values: Values,
 }
 
 impl ItemWriter {
-    pub(super) fn new(subject: &Subject, partitions: Range<u32>, embeds_json: bool) -> Self {
+    pub(super) fn new(subject: &Subject, partitions: Range<u32>, values: Values) -> Self {
         let partitions = partitions.filter_map(PartitionId::new).map(|id| (id, subject.of_partition(id))).collect();
-        Self { partitions, embeds_json }
+        Self { partitions, values }
     }
 
     /// Writes an item of the partition with this index. The JSON has no line break.
-    pub(super) fn write(&self, index: usize, item: &Item, json: &mut Vec<u8>) {
+    pub(super) fn write(&self, index: usize, item: &Item, decoding: Option<&Decoding>, json: &mut Vec<u8>) {
         let (partition, subject) = &self.partitions[index];
         write_number(br#"{"partition":"#, partition.get().into(), json);
         match item {
-            Item::Message(record) => write_message(record, subject, self.embeds_json, json),
+            Item::Message(record) => write_message(record, subject, self.values, decoding, json),
             Item::Gap(Gap { from, to, reason }) => {
                 write_number(br#","from":"#, from.get(), json);
                 write_number(br#","to":"#, to.get(), json);
@@ -70,19 +100,31 @@ impl ItemWriter {
 }
 
 /// Writes the members of a message that follow its partition.
-pub(crate) fn write_message(record: &Record, own_subject: &Subject, embeds_json: bool, json: &mut Vec<u8>) {
+pub(crate) fn write_message(
+    record: &Record,
+    own_subject: &Subject,
+    values: Values,
+    decoding: Option<&Decoding>,
+    json: &mut Vec<u8>,
+) {
     write_number(br#","offset":"#, record.offset.get(), json);
     write_bytes("timestamp", TimeText::from(record.time).as_bytes(), json);
     match &record.key {
         Some(key) => write_bytes("key", key, json),
         None => json.extend_from_slice(br#","key":null"#),
     }
-    if embeds_json && is_json(&record.value) {
-        json.extend_from_slice(br#","json":"#);
-        // In valid JSON, a line break can only be a blank between tokens.
-        json.extend(record.value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
-    } else {
-        write_bytes("value", &record.value, json);
+    match decoding.and_then(|decoding| decoding.decode(record)) {
+        Some(Ok(decoded)) => {
+            write_json(decoded.json.as_bytes(), json);
+            json.extend_from_slice(br#","schema_id":"#);
+            json.extend_from_slice(itoa::Buffer::new().format(decoded.schema_id).as_bytes());
+        }
+        Some(Err(reason)) => {
+            write_bytes("value", &record.value, json);
+            write_bytes("decode_error", reason.as_bytes(), json);
+        }
+        None if values == Values::Json && is_json(&record.value) => write_json(&record.value, json),
+        None => write_bytes("value", &record.value, json),
     }
     // Of several headers with one name, the last one counts.
     let mut headers: BTreeMap<&[u8], &[u8]> = record.headers.iter().map(|it| (&it.name[..], &it.value[..])).collect();
@@ -93,6 +135,12 @@ pub(crate) fn write_message(record: &Record, own_subject: &Subject, embeds_json:
     }
     write_bytes("subject", subject.unwrap_or(own_subject.as_str().as_bytes()), json);
     reply.filter(|reply| !reply.is_empty()).inspect(|reply| write_bytes("reply_subject", reply, json));
+}
+
+fn write_json(value: &[u8], json: &mut Vec<u8>) {
+    json.extend_from_slice(br#","json":"#);
+    // In valid JSON, a line break can only be a blank between tokens.
+    json.extend(value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
 }
 
 fn write_number(before: &[u8], number: u64, json: &mut Vec<u8>) {
@@ -155,7 +203,8 @@ mod tests {
             headers,
         };
         let mut json = Vec::new();
-        ItemWriter::new(&Subject::new("s").unwrap(), 1..3, embeds_json).write(1, &Item::Message(record), &mut json);
+        let values = if embeds_json { Values::Json } else { Values::Text };
+        ItemWriter::new(&Subject::new("s").unwrap(), 1..3, values).write(1, &Item::Message(record), None, &mut json);
         let start = r#"{"partition":2,"offset":17,"timestamp":"1970-01-01T00:00:00.000000000Z","#;
         String::from_utf8(json).unwrap().strip_prefix(start).unwrap().to_owned()
     }

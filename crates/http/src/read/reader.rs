@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, Fuse, OptionFuture};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{FetchGoal, Fetched, StartPosition, record_bytes, record_copy, record_memory_bytes};
+use liftbridge_broker::{Decoding, FetchGoal, Fetched, StartPosition, record_bytes, record_copy, record_memory_bytes};
 use liftbridge_gate::{Meter, Need, Slot};
 use liftbridge_pool::{Claim, Pool};
 use liftbridge_types::Offset;
@@ -28,6 +28,12 @@ const LOOKUPS_AT_ONCE: usize = 16;
 /// How many bytes of messages a reader keeps while too many others hold a whole read.
 const MODEST_BYTES: usize = 16 * 1024;
 
+/// The messages of one fetch, with their schemas if they are decoded.
+struct Read {
+    fetched: Fetched,
+    decoding: Option<Decoding>,
+}
+
 /// One client's read. Partitions are named by their index in its position. All its waits are cancel safe.
 pub(crate) struct Reader {
     source: Arc<Source>,
@@ -41,11 +47,13 @@ pub(crate) struct Reader {
     _slot: Option<Slot>,
     /// What was read and is not taken yet: the index, the item, and the offset after it.
     at_hand: VecDeque<(usize, Item, Offset)>,
+    /// The schemas of those messages.
+    decoding: Option<Decoding>,
     whole_reads: Pool,
     whole_read: Option<Claim>,
     /// Each partition is due, is being fetched, or waits for news.
     due: VecDeque<usize>,
-    fetching: Option<(usize, BoxFuture<'static, Result<Fetched, Refusal>>)>,
+    fetching: Option<(usize, BoxFuture<'static, Result<Read, Refusal>>)>,
     waiting: FuturesUnordered<BoxFuture<'static, Result<usize, Refusal>>>,
     /// The waiting partitions whose next messages are on their way from the archive.
     arriving: BTreeSet<usize>,
@@ -77,7 +85,7 @@ impl Reader {
             }
             (None, _) => 0..count,
         };
-        let writer = ItemWriter::new(&stream.subject, partitions.clone(), request.embeds_json);
+        let writer = ItemWriter::new(&stream.subject, partitions.clone(), request.values);
         let source = Arc::new(Source { caller, stream, isolation: request.isolation });
         let deadline = Instant::now() + PATIENCE;
         let starts =
@@ -100,6 +108,7 @@ impl Reader {
             source,
             wants_all: request.partition.is_none(),
             writer,
+            decoding: None,
             whole_reads: api.whole_reads.clone(),
             whole_read: None,
             due,
@@ -138,8 +147,13 @@ impl Reader {
     /// Takes the next item, and writes it as JSON on one line.
     pub(super) fn take(&mut self, json: &mut Vec<u8>) {
         if let Some((index, item)) = self.take_indexed() {
-            self.writer.write(index, &item, json);
+            self.writer.write(index, &item, self.decoding.as_ref(), json);
         }
+    }
+
+    /// The schemas of the message that was taken last.
+    pub(crate) fn decoding(&self) -> Option<&Decoding> {
+        self.decoding.as_ref()
     }
 
     /// Takes the next item, with the number of its partition.
@@ -192,10 +206,12 @@ impl Reader {
                 let Some(index) = self.due.pop_front() else { return Ok(false) };
                 let (source, partition, start) =
                     (Arc::clone(&self.source), self.partition(index), at(self.position.offsets[index]));
-                let delay = self.meter.settle();
+                let (delay, values) = (self.meter.settle(), self.writer.values);
                 let fetching = async move {
                     OptionFuture::from(delay).await;
-                    source.fetch(partition, start, FetchGoal::Records).await
+                    let fetched = source.fetch(partition, start, FetchGoal::Records).await?;
+                    let decoding = values.decoding(&source.caller, source.stream.name.as_str(), &fetched.records).await;
+                    Ok(Read { fetched, decoding })
                 };
                 self.fetching = Some((index, fetching.boxed()));
             }
@@ -204,7 +220,7 @@ impl Reader {
             self.fetching = None;
             self.arriving.remove(&index);
             match fetched {
-                Ok(fetched) => self.take_in(index, fetched),
+                Ok(read) => self.take_in(index, read),
                 Err(refusal) if refusal.code == Code::Unavailable => {
                     self.troubles.insert(index, refusal);
                     self.waiting.push(sleep(RETRY_PAUSE).map(move |()| Ok(index)).boxed());
@@ -244,7 +260,8 @@ impl Reader {
         Ok(())
     }
 
-    fn take_in(&mut self, index: usize, mut fetched: Fetched) {
+    fn take_in(&mut self, index: usize, Read { mut fetched, decoding }: Read) {
+        self.decoding = decoding;
         self.troubles.remove(&index);
         let owner = Some(self.source.caller.gate.owner());
         self.whole_read = self.whole_reads.try_take(owner, 1).filter(|_| !fetched.records.is_empty());

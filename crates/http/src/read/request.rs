@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use liftbridge_broker::{Isolation, StartPosition};
 use liftbridge_types::parse_time;
 
+use super::item::Values;
 use super::position::Position;
 use crate::context::name_in;
 use crate::login::Asker;
@@ -67,7 +68,7 @@ pub(crate) struct ReadRequest {
     pub(super) start: Start,
     pub(super) isolation: Isolation,
     /// Whether a value that is JSON is sent as itself.
-    pub(super) embeds_json: bool,
+    pub(super) values: Values,
     /// The most messages of a page or an export.
     pub(super) limit: u64,
     /// How long a page waits for its first message.
@@ -88,7 +89,7 @@ impl ReadRequest {
             partition,
             start,
             isolation: isolation(&mut Parameters::parse_ignoring_others(query, &[&["isolation"]])?)?,
-            embeds_json: false,
+            values: Values::Decoded,
             limit: u64::MAX,
             wait: Duration::ZERO,
             credit: None,
@@ -117,7 +118,7 @@ impl ReadRequest {
             partition: parameters.partition()?,
             start: resumed.or(from).unwrap_or(Start::At(usual)),
             isolation: isolation(&mut parameters)?,
-            embeds_json: parameters.is("values", "json", "text")?,
+            values: Values::of(&mut parameters)?,
             limit: u64::MAX,
             wait: Duration::ZERO,
             credit: None,

@@ -8,12 +8,15 @@ import { group, groups } from "./groups.js";
 import { overview } from "./overview.js";
 import { publish } from "./publish.js";
 import { queue } from "./queues.js";
+import { schema, schemas } from "./schemas.js";
 import { stream } from "./stream.js";
 import { streams } from "./streams.js";
 
-const PAGES = new Map(Object.entries({ overview, streams, stream, groups, group, queue, cluster, access, publish }));
+const PAGES = new Map(
+  Object.entries({ overview, streams, stream, groups, group, queue, schemas, schema, cluster, access, publish }),
+);
 /** The list that a page belongs to. */
-const PARENTS = { stream: "streams", group: "groups", queue: "groups" };
+const PARENTS = { stream: "streams", group: "groups", queue: "groups", schema: "schemas" };
 const REFRESH_MILLISECONDS = 5000;
 const RENEWAL_MILLISECONDS = 30_000;
 const FOCUSABLE = "a, button, [tabindex]";

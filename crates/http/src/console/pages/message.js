@@ -1,7 +1,7 @@
 // The dialog that shows one message.
 
 import { call, post, url } from "./api.js";
-import { button, dialog, element, fill, form, note, row, status, submit, table } from "./dom.js";
+import { button, dialog, element, fill, form, link, note, row, status, submit, table } from "./dom.js";
 import { stored } from "./publish.js";
 import { base64Of, bytesOf, hexDump, indented, isCut, isJson, readable, size, textOf } from "./text.js";
 
@@ -15,12 +15,13 @@ const HEADERS = [
 ];
 
 export function openMessage(stream, message, mayPublish) {
-  const { partition, offset, time, key, value, headers } = message;
+  const { partition, offset, time, key, value, headers, decoded, schema_id, decode_error } = message;
   const text = textOf(value);
   const shown = element("pre", { tabindex: 0, role: "region", "aria-label": "Value" });
   // Indenting drops the blanks outside of quotes, so any other text would be garbled.
   const hasJson = text != null && isJson(text, isCut(value));
   const views = {
+    ...(decoded && { Decoded: () => indented(textOf(decoded) ?? "") + (isCut(decoded) ? "…" : "") }),
     Text: () => text ?? new TextDecoder().decode(bytesOf(value)),
     ...(hasJson && { JSON: () => indented(text) }),
     Hex: () => hexDump(bytesOf(value)),
@@ -30,13 +31,15 @@ export function openMessage(stream, message, mayPublish) {
     fill(shown, views[name]());
     buttons.forEach((it) => it.setAttribute("aria-pressed", `${it.textContent === name}`));
   };
-  show(text == null ? "Hex" : hasJson ? "JSON" : "Text");
+  show(decoded ? "Decoded" : text == null ? "Hex" : hasJson ? "JSON" : "Text");
   const whole = url("value", { stream, partition, offset, isolation: "read_uncommitted" });
   const hidden = message.header_count - headers.length;
   dialog(
     `Partition ${partition}, offset ${offset}`,
     note(`${time}, ${size(value.size)}`),
     key && element("p", {}, "Key: ", element("code", {}, readable(key))),
+    decoded && element("p", {}, link(`Schema ${schema_id}`, "schema", { id: schema_id })),
+    decode_error && note(`It cannot be decoded: ${decode_error}`, "warn"),
     row(buttons, element("span", {}, element("a", { href: whole, download: true }, "Download"))),
     shown,
     isCut(value) && note("This is the start of the value. The download has all of it."),

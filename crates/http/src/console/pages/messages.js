@@ -37,7 +37,7 @@ export function messages(visit, { may, paused }) {
           .join(", "),
       "code",
     ],
-    ["Value", (it) => firstLine(it.value), "code"],
+    ["Value", (it) => firstLine(it.decoded ?? it.value), "code"],
   ];
   const view = new MessageView(visit, columns);
   const isLive = () => liveButton.ariaPressed === "true";

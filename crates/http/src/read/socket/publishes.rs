@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
 use liftbridge_gate::{Delay, Pass};
 use liftbridge_ingest_formats::JsonMessage;
+use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
 use liftbridge_types::AckPolicy;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -27,6 +29,19 @@ const WINDOW_MESSAGES: usize = 4096;
 /// The longest id, as JSON. The server keeps it until the answer leaves.
 const ID_BYTES_MAX: usize = 256;
 
+/// What encodes the member `json` on a stream with checks.
+#[derive(Default)]
+struct Encoding {
+    encoder: Option<Encoder>,
+    only_counts: bool,
+}
+
+/// A message whose schema is being looked up.
+struct Held {
+    json: Box<RawValue>,
+    encoding: BoxFuture<'static, Result<Encoding, Refusal>>,
+}
+
 pub(super) struct Publishes<'a> {
     api: &'a Api,
     source: Arc<Source>,
@@ -41,6 +56,7 @@ pub(super) struct Publishes<'a> {
     publisher: Publisher,
     /// What must end before the publisher is used again.
     waiting: Option<Waiting>,
+    held: Option<Held>,
     replies: ReplyQueue,
     /// The id and the policy of each publish that waits for its outcome, by ticket.
     pending: Slab<(Box<RawValue>, AckPolicy)>,
@@ -63,6 +79,7 @@ impl<'a> Publishes<'a> {
             partition,
             keyless_partition: None,
             waiting: None,
+            held: None,
             replies: ReplyQueue::new(),
             pending: Slab::new(),
             refused: Vec::new(),
@@ -72,21 +89,39 @@ impl<'a> Publishes<'a> {
 
     /// Whether [`Publishes::add`] may be called.
     pub(super) fn has_room(&self) -> bool {
-        self.waiting.is_none() && self.delay.is_none() && self.pending.len() + self.refused.len() < WINDOW_MESSAGES
+        self.waiting.is_none()
+            && self.delay.is_none()
+            && self.held.is_none()
+            && self.pending.len() + self.refused.len() < WINDOW_MESSAGES
     }
 
     pub(super) fn has_unanswered(&self) -> bool {
-        !self.pending.is_empty() || !self.refused.is_empty()
+        !self.pending.is_empty() || !self.refused.is_empty() || self.held.is_some()
     }
 
     /// Takes a message in. Call [`Publishes::hand_over`] when no more are at hand.
     pub(super) fn add(&mut self, json: &RawValue) {
+        let intake = self.source.caller.broker.schemas().rehearsal(&self.source.stream);
+        let Some(mut intake) = intake.filter(|_| JsonMessage::parse(json.get()).is_ok_and(|it| it.has_json())) else {
+            return self.add_with(json, Ok(Encoding::default()));
+        };
+        let mut encoding = Box::pin(async move {
+            let encoder = intake.encoder(&EncoderChoice::default()).await.map_err(|error| Refusal::from(&error))?;
+            Ok(Encoding { encoder, only_counts: intake.only_counts() })
+        });
+        match encoding.as_mut().now_or_never() {
+            Some(encoding) => self.add_with(json, encoding),
+            None => self.held = Some(Held { json: json.to_owned(), encoding }),
+        }
+    }
+
+    fn add_with(&mut self, json: &RawValue, encoding: Result<Encoding, Refusal>) {
         #[derive(Deserialize)]
         struct WithId<'a> {
             #[serde(borrow)]
             id: &'a RawValue,
         }
-        if let Err(refusal) = self.publish(json) {
+        if let Err(refusal) = encoding.and_then(|encoding| self.publish(json, &encoding)) {
             let id = serde_json::from_str::<WithId<'_>>(json.get()).ok().map(|it| it.id);
             let id = id.filter(|id| id.get().len() <= ID_BYTES_MAX).unwrap_or(RawValue::NULL);
             self.refused.push(error_frame(Some(id), &refusal));
@@ -105,6 +140,7 @@ impl<'a> Publishes<'a> {
         poll_fn(|context| {
             let has_waited = self.waiting.take_if(|waiting| waiting.poll_unpin(context).is_ready()).is_some();
             let has_waited = self.delay.take_if(|delay| delay.poll_unpin(context).is_ready()).is_some() || has_waited;
+            let has_waited = self.poll_held(context) || has_waited;
             let has_outcomes = self.replies.poll_take(context, &mut outcomes).is_ready();
             if has_waited || has_outcomes || !self.refused.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         })
@@ -130,13 +166,27 @@ impl<'a> Publishes<'a> {
         answers
     }
 
+    /// Publishes the held message once it can be encoded. Says whether it has.
+    fn poll_held(&mut self, context: &mut Context<'_>) -> bool {
+        let held = self.held.as_mut().filter(|_| self.waiting.is_none());
+        let Some(Poll::Ready(encoding)) = held.map(|held| held.encoding.poll_unpin(context)) else { return false };
+        if let Some(Held { json, .. }) = self.held.take() {
+            self.add_with(&json, encoding);
+            self.hand_over();
+        }
+        true
+    }
+
     /// The answers for all publishes whose outcome is still missing.
     pub(super) fn give_up(&mut self) -> Vec<Vec<u8>> {
+        if let Some(Held { json, .. }) = self.held.take() {
+            self.add_with(&json, Err(Refusal::stopping()));
+        }
         let refusal = Refusal::unacknowledged("the server has stopped");
         self.refused.drain(..).chain(self.pending.drain().map(|(id, _)| error_frame(Some(&id), &refusal))).collect()
     }
 
-    fn publish(&mut self, json: &RawValue) -> Result<(), Refusal> {
+    fn publish(&mut self, json: &RawValue, encoding: &Encoding) -> Result<(), Refusal> {
         let bad = |error: String| Refusal::new(Code::BadRow, error);
         let written = JsonMessage::parse(json.get()).map_err(bad)?;
         let (id, partition) = (written.id.unwrap_or(RawValue::NULL), written.partition.or(self.partition));
@@ -145,7 +195,14 @@ impl<'a> Publishes<'a> {
         }
         let policy = written.ack.as_deref().map_or(Some(AckPolicy::All), ack_policy);
         let policy = policy.ok_or_else(|| Refusal::bad_parameter(format!("`ack` must be {ACK_POLICIES}")))?;
-        let (message, stream) = (written.into_message().map_err(bad)?, &self.source.stream);
+        let (mut message, stream) = (written.into_message().map_err(bad)?, &self.source.stream);
+        if let Some(encoder) = &encoding.encoder {
+            match encoder.encode(&message.value, &mut message.headers, RowRules::default()) {
+                Ok(value) => message.value = value.into(),
+                Err(_) if encoding.only_counts => {}
+                Err(misfit) => return Err(bad(misfit.under(format_args!("schema {}", encoder.id())))),
+            }
+        }
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));

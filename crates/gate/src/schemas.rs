@@ -1,0 +1,199 @@
+//! Requests about schemas. The subjects `X-value` and `X-key` count as the stream `X`, and any other subject as a
+//! stream of its own name. All doors come here, so they agree.
+
+use liftbridge_auth::{Action, Authorized};
+use liftbridge_broker::{Broker, ChangeSchemas, Decoding, Record, SubjectVersions};
+use liftbridge_schemas::confluent::ConfigJson;
+use liftbridge_schemas::{Change as SchemaChange, Code, Entry, Mode, Outcome, Registration, RegistryError, View};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{RegisteredSchema, SchemaName};
+
+use crate::caller::Caller;
+use crate::needs::{Change, Governed, Need};
+use crate::refusal::{Refusal, RefusalKind};
+
+fn stream_of(subject: &str) -> &str {
+    subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
+}
+
+fn to_read(subject: &str) -> Need<'_> {
+    Need::on(Action::FetchMetadata, stream_of(subject))
+}
+
+/// `None` stands for the whole registry.
+fn to_manage(subject: Option<&str>) -> Need<'_> {
+    Need::on(Action::AlterStream, subject.map_or(SCHEMAS.name, stream_of))
+}
+
+impl From<Refusal> for RegistryError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal.kind() {
+            RefusalKind::Unauthenticated => Code::NoLogin,
+            RefusalKind::Denied => Code::Denied,
+            RefusalKind::Unavailable => Code::Unavailable,
+        }
+        .because(refusal)
+    }
+}
+
+impl Governed for ChangeSchemas {
+    fn need(&self) -> Need<'_> {
+        match &self.change {
+            SchemaChange::Register(it) if self.only_managers_register => to_manage(Some(&it.subject)),
+            SchemaChange::Register(it) => Need::on(Action::Publish, stream_of(&it.subject)),
+            SchemaChange::Delete { subject, .. } => to_manage(Some(subject)),
+            SchemaChange::Configure { subject, .. } | SchemaChange::SetMode { subject, .. } => {
+                to_manage(subject.as_deref())
+            }
+            SchemaChange::Restore(_) => to_manage(None),
+        }
+    }
+
+    fn call(&self) -> &'static str {
+        match self.change {
+            SchemaChange::Register(_) => "RegisterSchema",
+            SchemaChange::Delete { .. } => "DeleteSchemas",
+            SchemaChange::Configure { .. } | SchemaChange::SetMode { .. } => "ConfigureSubject",
+            SchemaChange::Restore(_) => "RestoreSchemas",
+        }
+    }
+
+    // All subjects share the ids, so a chosen id concerns the whole registry.
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        let asked = if let SchemaChange::Register(asked) = &self.change { Some(asked) } else { None };
+        let references = asked.into_iter().flat_map(|it| &it.definition.references);
+        let choice = asked.and_then(|it| it.imported).map(|_| to_manage(None));
+        std::iter::once(self.need()).chain(choice).chain(references.map(|it| to_read(&it.target.subject)))
+    }
+}
+
+impl Change for ChangeSchemas {
+    fn details(&self) -> String {
+        let (subject, what) = match &self.change {
+            SchemaChange::Register(it) => {
+                let id = it.imported.map(|imported| format!(" id={}", imported.id)).unwrap_or_default();
+                (Some(&it.subject), format!("type={}{id}", it.definition.schema_type.name()))
+            }
+            SchemaChange::Delete { subject, version, is_permanent } => {
+                let version = version.map_or_else(|| "all".to_owned(), |version| version.to_string());
+                (Some(subject), format!("version={version} permanent={is_permanent}"))
+            }
+            SchemaChange::Configure { subject, config } => {
+                let ConfigJson { compatibility_level, compatibility_policy, normalize, .. } =
+                    config.map(ConfigJson::of).unwrap_or_default();
+                let [level, policy, normalize] =
+                    [compatibility_level, compatibility_policy, normalize.map(|it| it.to_string())]
+                        .map(|it| it.unwrap_or_else(|| if config.is_some() { "same" } else { "default" }.to_owned()));
+                (subject.as_ref(), format!("level={level} policy={policy} normalize={normalize}"))
+            }
+            SchemaChange::SetMode { subject, mode, .. } => {
+                (subject.as_ref(), format!("mode={}", mode.map_or("default", Mode::name)))
+            }
+            SchemaChange::Restore(registry) => (None, format!("schemas={}", registry.schema_count())),
+        };
+        format!("subject={:.255} {what}", subject.map_or("*", String::as_str))
+    }
+}
+
+impl Caller {
+    fn may_read_subject(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
+        let caller = self.clone();
+        move |subject| caller.may(to_read(subject))
+    }
+
+    /// Without a subject it needs no right, because the answer is filtered.
+    fn ask_about(&self, subject: Option<&str>) -> Result<Authorized<()>, Refusal> {
+        match subject {
+            Some(subject) => self.ask(to_read(subject)),
+            None => self.check_login(&self.standing()).map(|()| Authorized::by_gate((), self.owner())),
+        }
+    }
+
+    /// What the client may see of the cluster's registry, with every change that was answered before. `subject` is the
+    /// one that the request names.
+    ///
+    /// # Errors
+    /// When the client may not read that subject, or the registry does not answer.
+    pub async fn registry(&self, broker: &Broker, subject: Option<&str>) -> Result<View, RegistryError> {
+        let registry = broker.schemas().registry(&self.ask_about(subject)?).await?;
+        Ok(View::new(registry, self.may_read_subject()))
+    }
+
+    /// The same for a question about one schema. A known id needs no leader, because its text never changes.
+    ///
+    /// # Errors
+    /// See [`Self::registry`].
+    pub async fn registry_with(&self, broker: &Broker, name: &SchemaName) -> Result<View, RegistryError> {
+        if name.subject().is_none() {
+            let at_hand =
+                View::new(broker.schemas().registry_at_hand(&self.ask_about(None)?)?, self.may_read_subject());
+            if at_hand.schema(name).is_ok() {
+                return Ok(at_hand);
+            }
+        }
+        self.registry(broker, name.subject()).await
+    }
+
+    /// One schema of either registry.
+    ///
+    /// # Errors
+    /// Also when it is missing or hidden.
+    pub async fn schema(&self, broker: &Broker, name: &SchemaName) -> Result<RegisteredSchema, RegistryError> {
+        if !broker.schemas().is_outside() {
+            return self.registry_with(broker, name).await?.registered(name);
+        }
+        let mut found = broker.schemas().outside_schema(&self.ask_about(name.subject())?, name).await?;
+        found.versions.retain(|version| self.may(to_read(&version.subject)));
+        let is_shown = !found.versions.is_empty() || name.subject().is_some() || self.may(to_manage(None));
+        if is_shown { Ok(found) } else { Err(RegistryError::missing(name)) }
+    }
+
+    /// The next subjects of either registry that the client may read.
+    ///
+    /// # Errors
+    /// See [`Self::registry`].
+    pub async fn subjects(&self, broker: &Broker, after: &str) -> Result<Vec<SubjectVersions>, RegistryError> {
+        broker.schemas().subjects(&self.ask_about(None)?, after, self.may_read_subject()).await
+    }
+
+    /// Why the subject would refuse a schema. `only` is the one version to compare it with.
+    ///
+    /// # Errors
+    /// Also when the schema is invalid.
+    pub async fn conflicts(
+        &self,
+        broker: &Broker,
+        asked: Registration,
+        only: Option<Entry>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let view = self.registry(broker, Some(&asked.subject)).await?;
+        broker.schemas().compute(move || view.conflicts(&asked, only)).await
+    }
+
+    /// Changes the registry, and records that.
+    ///
+    /// # Errors
+    /// When the client lacks a right, or the registry refuses.
+    pub async fn change_schemas(&self, broker: &Broker, change: SchemaChange) -> Result<Outcome, RegistryError> {
+        let request =
+            ChangeSchemas { change, only_managers_register: broker.schemas().config().only_managers_register };
+        self.change(request, |request| broker.schemas().change(request)).await?
+    }
+
+    /// Adds a version to a subject, unless it has this schema.
+    ///
+    /// # Errors
+    /// See [`Self::change_schemas`].
+    pub async fn register(&self, broker: &Broker, asked: Registration) -> Result<Entry, RegistryError> {
+        match self.change_schemas(broker, SchemaChange::Register(Box::new(asked))).await? {
+            Outcome::Registered(entry) => Ok(entry),
+            Outcome::Deleted(_) | Outcome::Done => Err(Code::Late.because("the change has no version: repeat it")),
+        }
+    }
+
+    /// The schemas for messages that the client has read.
+    pub async fn decoding(&self, broker: &Broker, stream: &str, records: &[Record]) -> Decoding {
+        let request = Authorized::by_gate((), self.owner());
+        broker.schemas().decoding(&request, stream, records, self.may_read_subject()).await
+    }
+}

@@ -1,0 +1,115 @@
+//! The calls that change nothing.
+
+use liftbridge_schemas::confluent::parse_guid;
+use liftbridge_schemas::{Code, Entry, Registration, RegistryError, View};
+use liftbridge_types::SchemaName;
+use serde_json::{Value, json};
+
+use super::call::{Call, json_of_schema, json_of_version, version_named};
+use super::{Answer, Answered, no_such_call};
+
+/// The most bytes of schemas in one list.
+const LISTED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+pub(super) fn cluster_id(call: &Call) -> Value {
+    let id = call.broker.cluster_id();
+    json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id })
+}
+
+/// The versions that the parameters of a list allow.
+fn listed<'a>(call: &'a Call, view: &'a View) -> impl Iterator<Item = Entry> + 'a {
+    // Java's client names all contexts, or the default one, in front of the prefix.
+    let prefix = call.text("subjectPrefix").trim_start_matches(":*:").trim_start_matches(":.:");
+    let all = view.all_after("", call.flag("deleted") || call.flag("deletedOnly"));
+    all.filter(move |it| it.at.subject.starts_with(prefix) && (it.is_deleted || !call.flag("deletedOnly")))
+}
+
+pub(super) async fn subjects(call: &Call) -> Answered<Value> {
+    let view = call.view(None).await?;
+    let mut subjects = Vec::from_iter(listed(call, &view).map(|it| it.at.subject));
+    subjects.dedup();
+    Ok(call.page(subjects.into_iter()).collect())
+}
+
+pub(super) async fn schemas(call: &Call) -> Answered<Value> {
+    let view = call.view(None).await?;
+    let mut all = Vec::from_iter(listed(call, &view));
+    if call.flag("latestOnly") {
+        all.reverse();
+        all.dedup_by(|older, newer| older.at.subject == newer.at.subject);
+        all.reverse();
+    }
+    let page = Vec::from_iter(call.page(all.into_iter()));
+    if page.iter().map(|it| it.schema.definition.text.len()).sum::<usize>() > LISTED_BYTES_MAX {
+        return Err(Code::NotPermitted.because("the list has more than 16 MiB: use `offset` and `limit`").into());
+    }
+    Ok(page.iter().map(|it| json!(json_of_version(it))).collect())
+}
+
+pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>) -> Answered {
+    let name = if kind == "ids" { id.parse().ok().map(SchemaName::Id) } else { parse_guid(id).map(SchemaName::Guid) };
+    let name = name.ok_or_else(|| Code::NoSchema.because("that is no id of a schema"))?;
+    let view = match part {
+        None | Some("schema") => call.caller.registry_with(&call.broker, &name).await?,
+        Some(_) => call.view(None).await?,
+    };
+    let stored = view.schema(&name)?;
+    let uses = || view.uses(stored.id, call.flag("deleted")).map(|it| it.at);
+    Ok(match part {
+        None | Some("schema") => {
+            let json = call.formatted(&view, &stored, json_of_schema(&stored)).await?;
+            if part.is_none() { Answer::Json(json!(json)) } else { Answer::Text(json.schema.unwrap_or_default()) }
+        }
+        Some("subjects") => {
+            let mut subjects = Vec::from_iter(uses().map(|at| at.subject));
+            subjects.dedup();
+            Answer::Json(call.page(subjects.into_iter()).collect())
+        }
+        Some("versions") => {
+            Answer::Json(call.page(uses()).map(|at| json!({ "subject": at.subject, "version": at.version })).collect())
+        }
+        Some(_) => return Err(no_such_call()),
+    })
+}
+
+pub(super) async fn versions(call: &Call, subject: &str) -> Answered<Value> {
+    let only_deleted = call.flag("deletedOnly");
+    let all = call.view(Some(subject)).await?.versions(subject, only_deleted || call.flag("deleted"))?;
+    Ok(call.page(all.iter().filter(|it| it.is_deleted || !only_deleted).map(|it| it.at.version)).collect())
+}
+
+pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Option<&str>) -> Answered {
+    let (version, view) = (version_named(version)?, call.view(Some(subject)).await?);
+    let entry = view.version(subject, version, call.flag("deleted"))?;
+    if part == Some("referencedby") {
+        return Ok(Answer::Json(call.page(view.referenced_by(&entry).into_iter()).collect()));
+    }
+    let json = call.formatted(&view, &entry.schema, json_of_version(&entry)).await?;
+    match part {
+        None => Ok(Answer::Json(json!(json))),
+        Some("schema") => Ok(Answer::Text(json.schema.unwrap_or_default())),
+        Some(_) => Err(no_such_call()),
+    }
+}
+
+pub(super) async fn look_up(call: &Call, subject: &str) -> Answered<Value> {
+    let (asked, view) =
+        (Registration { imported: None, ..call.registration(subject)? }, call.view(Some(subject)).await?);
+    let (searched, with_deleted) = (view.clone(), call.flag("deleted"));
+    let entry = call.broker.schemas().compute(move || searched.look_up(&asked, with_deleted)).await?;
+    Ok(json!(call.formatted(&view, &entry.schema, json_of_version(&entry)).await?))
+}
+
+pub(super) async fn compatibility(call: &Call, subject: &str, version: Option<&str>) -> Answered<Value> {
+    let asked = Registration { imported: None, ..call.registration(subject)? };
+    let only = match version.map(version_named).transpose()? {
+        None => None,
+        Some(version) => match call.view(Some(subject)).await?.version(subject, version, false) {
+            // The first version of a subject is compatible. Build tools ask about it before they register it.
+            Err(RegistryError { code: Code::NoSubject, .. }) if version.is_none() => None,
+            found => Some(found?),
+        },
+    };
+    let conflicts = call.caller.conflicts(&call.broker, asked, only).await?;
+    Ok(json!({ "is_compatible": conflicts.is_empty(), "messages": conflicts }))
+}

@@ -1,0 +1,226 @@
+//! Service `liftbridge.v1.Schemas`.
+
+use liftbridge_auth::Action;
+use liftbridge_broker::AlterStream;
+use liftbridge_gate::Need;
+use liftbridge_proto::v1::schemas_server::Schemas;
+use liftbridge_proto::v1::{self, get_schema_request::Name, set_check_request::Stream};
+use liftbridge_schemas::confluent::ConfigJson;
+use liftbridge_schemas::{Change, Code, Imported, Mode, Outcome, Registration, RegistryError, TEXT_BYTES_MAX};
+use liftbridge_types::{
+    SchemaDefinition, SchemaName, SchemaReference, SchemaSettings, SchemaType, SettingOverrides, SubjectVersion,
+    TopicConfigs,
+};
+use tonic::{Request, Response, Status};
+
+use super::admission::Call;
+use super::service::{ApiService, unary};
+use super::{convert, status};
+
+/// The most bytes of a request. A schema that is too large gets the registry's refusal up to here.
+pub(super) const SCHEMAS_REQUEST_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
+
+macro_rules! calls {
+    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl Schemas for ApiService {
+            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                unary!(self.$handler(request) as $rpc)
+            })*
+        }
+    };
+}
+
+calls! {
+    "RegisterSchema" register_schema on_register_schema(RegisterSchemaRequest) -> RegisteredVersion;
+    "CheckSchema" check_schema on_check_schema(RegisterSchemaRequest) -> CheckSchemaResponse;
+    "GetSchema" get_schema on_get_schema(GetSchemaRequest) -> RegisteredSchema;
+    "ListSubjects" list_subjects on_list_subjects(ListSubjectsRequest) -> ListSubjectsResponse;
+    "DeleteSchemas" delete_schemas on_delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
+    "ConfigureSubject" configure_subject on_configure_subject(ConfigureSubjectRequest) -> SubjectSettings;
+    "SetCheck" set_check on_set_check(SetCheckRequest) -> StreamChecks;
+}
+
+fn refused(RegistryError { code, text }: RegistryError) -> Status {
+    let (reason, code) = match code {
+        Code::NoLogin => ("no-credentials", tonic::Code::Unauthenticated),
+        Code::Denied => ("denied", tonic::Code::PermissionDenied),
+        Code::NoSubject | Code::NoVersion | Code::NoSchema | Code::NoConfig | Code::NoMode => {
+            ("no-schema", tonic::Code::NotFound)
+        }
+        Code::Incompatible => ("incompatible-schema", tonic::Code::FailedPrecondition),
+        Code::Elsewhere
+        | Code::SubjectDeleted
+        | Code::SubjectNotDeleted
+        | Code::VersionDeleted
+        | Code::VersionNotDeleted
+        | Code::NotPermitted
+        | Code::Referenced => ("registry-state", tonic::Code::FailedPrecondition),
+        Code::BadSchema | Code::BadVersion | Code::BadLevel | Code::BadMode | Code::BadSubject => {
+            ("invalid", tonic::Code::InvalidArgument)
+        }
+        Code::Late | Code::Unavailable => ("registry-unavailable", tonic::Code::Unavailable),
+    };
+    status::because(reason, Status::new(code, text))
+}
+
+fn guid(wire: &[u8]) -> Result<u128, Status> {
+    wire.try_into().map(u128::from_be_bytes).map_err(|_| status::invalid(&"a guid has 16 bytes"))
+}
+
+fn registration(wire: v1::RegisterSchemaRequest) -> Result<Registration, Status> {
+    let v1::SchemaDefinition { schema_type, text, references, metadata, rule_set } =
+        wire.definition.unwrap_or_default();
+    let schema_type = SchemaType::named(&schema_type);
+    let schema_type = schema_type.ok_or_else(|| status::invalid(&"the type is `AVRO`, `PROTOBUF` or `JSON`"))?;
+    let mut definition = SchemaDefinition::new(schema_type, text);
+    let reference =
+        |it: v1::SchemaReference| SchemaReference::new(it.name, SubjectVersion::new(it.subject, it.version));
+    definition.references = references.into_iter().map(reference).collect();
+    (definition.metadata, definition.rule_set) = (metadata, rule_set);
+    let imported = |it: v1::RegisteredVersion| {
+        let guid = Some(&it.guid[..]).filter(|wire| !wire.is_empty()).map(guid).transpose()?;
+        Ok::<_, Status>(Imported { id: it.id, version: Some(it.version).filter(|it| *it > 0), guid, needs_mode: false })
+    };
+    let imported = wire.imported.map(imported).transpose()?;
+    Ok(Registration { subject: wire.subject, definition, normalizes: wire.normalizes, imported })
+}
+
+fn definition(definition: SchemaDefinition) -> v1::SchemaDefinition {
+    let reference = |it: SchemaReference| v1::SchemaReference {
+        name: it.name,
+        subject: it.target.subject,
+        version: it.target.version,
+    };
+    v1::SchemaDefinition {
+        schema_type: definition.schema_type.name().to_owned(),
+        text: definition.text,
+        references: definition.references.into_iter().map(reference).collect(),
+        metadata: definition.metadata,
+        rule_set: definition.rule_set,
+    }
+}
+
+/// The changes that a request has. All are checked before the first one is made.
+fn changes(wire: v1::ConfigureSubjectRequest) -> Result<Vec<Change>, RegistryError> {
+    let v1::ConfigureSubjectRequest { subject, level, policy, mode } = wire;
+    let (has_config, removes) = (level.is_some() || policy.is_some(), level.as_deref() == Some(""));
+    let asked = ConfigJson { compatibility: level, compatibility_policy: policy, ..ConfigJson::default() };
+    let config = (!removes).then(|| asked.config()).transpose()?;
+    let configure = has_config.then(|| Change::Configure { subject: subject.clone(), config });
+    let mode = mode.map(|name| (!name.is_empty()).then(|| Mode::named(&name)).transpose()).transpose()?;
+    Ok(configure.into_iter().chain(mode.map(|mode| Change::SetMode { subject, mode, is_forced: true })).collect())
+}
+
+impl ApiService {
+    async fn on_register_schema(&self, call: Call<v1::RegisterSchemaRequest>) -> Result<v1::RegisteredVersion, Status> {
+        let (caller, wire) = call.into_parts();
+        let entry = caller.register(&self.broker, registration(wire)?).await.map_err(refused)?;
+        let guid = entry.schema.guid.to_be_bytes().into_iter().collect();
+        Ok(v1::RegisteredVersion { id: entry.schema.id, version: entry.at.version, guid })
+    }
+
+    async fn on_check_schema(&self, call: Call<v1::RegisterSchemaRequest>) -> Result<v1::CheckSchemaResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let conflicts = caller.conflicts(&self.broker, registration(wire)?, None).await.map_err(refused)?;
+        Ok(v1::CheckSchemaResponse { conflicts })
+    }
+
+    async fn on_get_schema(&self, call: Call<v1::GetSchemaRequest>) -> Result<v1::RegisteredSchema, Status> {
+        let (caller, wire) = call.into_parts();
+        let name = match wire.name.ok_or_else(|| status::invalid(&"the request names no schema"))? {
+            Name::Id(id) => SchemaName::Id(id),
+            Name::Guid(wire) => SchemaName::Guid(guid(&wire)?),
+            Name::Latest(subject) => SchemaName::Latest(subject),
+            Name::Version(at) => SchemaName::Version(SubjectVersion::new(at.subject, at.version)),
+        };
+        let found = caller.schema(&self.broker, &name).await.map_err(refused)?;
+        let version = |at: SubjectVersion| v1::SubjectVersion { subject: at.subject, version: at.version };
+        Ok(v1::RegisteredSchema {
+            id: found.id,
+            guid: found.guid.into_iter().flat_map(u128::to_be_bytes).collect(),
+            definition: Some(definition(found.definition)),
+            versions: found.versions.into_iter().map(version).collect(),
+        })
+    }
+
+    async fn on_list_subjects(&self, call: Call<v1::ListSubjectsRequest>) -> Result<v1::ListSubjectsResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let subjects = caller.subjects(&self.broker, &wire.after).await.map_err(refused)?.into_iter().map(|it| {
+            v1::SubjectVersions { subject: it.subject, versions: it.versions, deleted_versions: it.deleted_versions }
+        });
+        Ok(v1::ListSubjectsResponse { subjects: subjects.collect() })
+    }
+
+    async fn on_delete_schemas(
+        &self,
+        call: Call<v1::DeleteSchemasRequest>,
+    ) -> Result<v1::DeleteSchemasResponse, Status> {
+        let (caller, v1::DeleteSchemasRequest { subject, version, is_permanent }) = call.into_parts();
+        let outcome = caller.change_schemas(&self.broker, Change::Delete { subject, version, is_permanent }).await;
+        let versions = if let Outcome::Deleted(versions) = outcome.map_err(refused)? { versions } else { Vec::new() };
+        Ok(v1::DeleteSchemasResponse { versions })
+    }
+
+    async fn on_configure_subject(
+        &self,
+        call: Call<v1::ConfigureSubjectRequest>,
+    ) -> Result<v1::SubjectSettings, Status> {
+        let (caller, wire) = call.into_parts();
+        let subject = wire.subject.clone();
+        let settings = async {
+            for change in changes(wire)? {
+                caller.change_schemas(&self.broker, change).await?;
+            }
+            let subject = subject.as_deref();
+            let view = caller.registry(&self.broker, subject).await?;
+            let config = ConfigJson::of(view.config(subject, true)?);
+            Ok(v1::SubjectSettings {
+                level: config.compatibility_level.unwrap_or_default(),
+                policy: config.compatibility_policy.unwrap_or_else(|| "STRICT".to_owned()),
+                mode: view.mode(subject, true)?.name().to_owned(),
+                has_own_level: subject.is_some() && view.config(subject, false).is_ok_and(|own| own.level.is_some()),
+            })
+        };
+        settings.await.map_err(refused)
+    }
+
+    async fn on_set_check(&self, call: Call<v1::SetCheckRequest>) -> Result<v1::StreamChecks, Status> {
+        let (caller, v1::SetCheckRequest { stream, configs }) = call.into_parts();
+        for (name, value) in
+            configs.iter().filter(|(name, value)| !value.is_empty() || !SchemaSettings::has_config(name))
+        {
+            let checked = SchemaSettings::check_config(name, value);
+            checked.map_err(|error| status::invalid(&format!("`{name:.100}`: {error}")))?;
+        }
+        let (is_question, streams) = (configs.is_empty(), self.broker.streams());
+        let topic_configs = SchemaSettings::change_to(&TopicConfigs::from_iter(configs));
+        let (name, action) = match stream.ok_or_else(|| status::invalid(&"the request names no stream"))? {
+            Stream::Name(name) if is_question => (name, Action::FetchMetadata),
+            Stream::Name(name) => {
+                let changes = SettingOverrides { topic_configs, ..SettingOverrides::default() };
+                let alter = AlterStream { name: name.clone(), changes, unset: Vec::new() };
+                let changed = caller.change(alter, |it| streams.alter_stream(it)).await.map_err(status::refused)?;
+                changed.map_err(|error| status::alter_stream(&error))?;
+                (name, Action::AlterStream)
+            }
+            Stream::Created(wire) => {
+                let mut create = convert::create_stream(wire).map_err(|error| status::invalid(&error))?;
+                for (name, value) in topic_configs.iter().filter(|(_, value)| !value.is_empty()) {
+                    create.overrides.topic_configs.set(name, value);
+                }
+                let name = create.name.to_string();
+                let changed = caller.change(create, |it| streams.create_stream(it)).await.map_err(status::refused)?;
+                changed.map_err(|error| status::create_stream(&error))?;
+                (name, Action::CreateStream)
+            }
+        };
+        let question = caller.ask(Need::on(action, &name)).map_err(status::refused)?;
+        streams.hear_of_stream(&name).await;
+        let checks = self.broker.schemas().checks_of(&question, &name);
+        let checks = checks.ok_or_else(|| status::not_found("there is no such stream", "no-stream"))?;
+        Ok(v1::StreamChecks {
+            configs: checks.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        })
+    }
+}

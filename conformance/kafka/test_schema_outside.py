@@ -1,0 +1,140 @@
+"""Checks with an outside registry, also while it does not answer, and imports from one."""
+
+import signal
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from brokers import QUICK, background
+from clients import config, produce, read, values
+from confluent_kafka import Producer
+from doors import DOORS, GOOD, WITH_NATS, assert_checked, by_curl
+from parts import free_port
+from registries import (
+    ORDER,
+    TYPES,
+    WHOLE_ORDER,
+    Registry,
+    create_checked,
+    curl,
+    decoded,
+    deserialized,
+    framed,
+    record,
+)
+from server import DEADLINE, run
+from test_exactly_once_programs import installed
+
+HERE = Path(__file__).parent
+NEWER_ORDER = record("shop.Order", id="int", address=WHOLE_ORDER["fields"][1]["type"], note=("string", ""))
+
+
+@pytest.fixture
+def liftbridge(new_server):
+    server = new_server()
+    address = server.reserve_address()
+    server.configure({"schemas.listen": address})
+    server.start()
+    return f"http://{address}", server.process
+
+
+@pytest.fixture
+def apicurio(cleanup, tmp_path):
+    maven = ["mvn", "--batch-mode", "dependency:copy-dependencies", "-DoutputDirectory=.", "-Dmdep.stripVersion"]
+    directory = installed(HERE / "apicurio/pom.xml", maven, ["tar", "xzf", "apicurio-registry-app-all.tar.gz"])
+    [jar], port = directory.rglob("*-runner.jar"), free_port(cleanup)
+    command = ["java", *QUICK, "-Dquarkus.http.host=127.0.0.1", f"-Dquarkus.http.port={port}", "-jar", jar]
+    process = background(cleanup, command, tmp_path / "apicurio.log", "Listening on")
+    return f"http://127.0.0.1:{port}/apis/ccompat/v6", process
+
+
+@pytest.fixture
+def srfake(cleanup, tmp_path):
+    run("go", "build", "-o", tmp_path / "registry", "./registry", cwd=HERE / "go")
+    address = f"127.0.0.1:{free_port(cleanup)}"
+    return f"http://{address}", background(
+        cleanup, [tmp_path / "registry", "serve", address], tmp_path / "log", "ready"
+    )
+
+
+@contextmanager
+def stopped(process):
+    """The program keeps its memory and its port, and answers nothing."""
+    process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
+
+
+OTHERS = [pytest.param(name, kind, marks=pytest.mark.full) for name in ["apicurio", "srfake"] for kind in TYPES]
+
+
+@pytest.mark.parametrize(("name", "kind"), [("liftbridge", "PROTOBUF"), *OTHERS])
+def test_each_door_checks_by_the_outside_registry(request, cleanup, start_server, name, kind):
+    url, _ = request.getfixturevalue(name)
+    schema_id = Registry(cleanup, url).register_order(kind)
+    server = start_server(WITH_NATS | {"schemas.registry": url})
+    create_checked(server)
+    assert_checked(server, DOORS, kind, schema_id)
+    assert by_curl(server, [framed(99, GOOD[kind])]) != [None]
+    status, answer = curl(f"{server.url}/v1/streams/orders/publish/json", GOOD["JSON"])
+    assert (status, answer.get("schema_id")) == (200, schema_id), answer
+    assert [it.get("json") for it in decoded(server)] == [ORDER] * (2 * len(DOORS) + 1)
+    answer = Registry(cleanup, server.url).http.get("/subjects")
+    assert answer.status_code == 404 and url in answer.text
+
+
+def test_the_registrys_own_port_has_nothing_else(cleanup, liftbridge):
+    registry = Registry(cleanup, liftbridge[0])
+    assert (registry.get("/"), registry.get("/subjects")) == ({}, [])
+    assert [registry.http.get(it).status_code for it in ["/v1/streams", "/metrics"]] == [404, 404]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["liftbridge", "apicurio", "srfake"])
+def test_known_ids_pass_during_an_outage_and_a_new_one_waits(request, cleanup, start_server, name):
+    url, process = request.getfixturevalue(name)
+    registry, server = Registry(cleanup, url), start_server({"schemas.registry": url})
+    create_checked(server)
+    known = framed(registry.register("orders-value", WHOLE_ORDER), GOOD["AVRO"])
+    produce(server, "orders", [known])
+    new = framed(registry.register("orders-value", NEWER_ORDER), GOOD["AVRO"] + b"\0")
+    producer, errors = Producer(config(server, enable_idempotence=True)), []
+    with stopped(process):
+        produce(server, "orders", [known])
+        for value in [new, known]:
+            producer.produce("orders", value, on_delivery=lambda error, _: errors.append(error))
+        assert curl(f"{server.url}/v1/streams/orders/publish/raw", new)[0] == 503
+        assert (producer.flush(0), values(server, "orders")) == (2, [known, known])
+    assert (producer.flush(DEADLINE), errors) == (0, [None, None])
+    assert values(server, "orders") == [known, known, new, known]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["liftbridge", "apicurio"])
+def test_an_import_keeps_the_ids_and_old_messages_decode(request, cleanup, server, name):
+    url, _ = request.getfixturevalue(name)
+    source, ours = Registry(cleanup, url), Registry(cleanup, server.url)
+    # A gap in the ids, which counting from 1 would close.
+    source.register("gone", '"int"')
+    source.call("DELETE", "/subjects/gone")
+    for kind in TYPES:
+        server.create(kind)
+        produce(server, kind, [framed(source.register_order(kind, f"{kind}-value"), GOOD[kind])])
+    for schema in [WHOLE_ORDER, NEWER_ORDER]:
+        source.register("orders-value", schema)
+    source.call("PUT", "/config/orders-value", {"compatibility": "FULL"})
+
+    def ids(registry):
+        paths = [f"/subjects/{subject}/versions" for subject in registry.get("/subjects")]
+        return {(it, number): registry.get(f"{it}/{number}")["id"] for it in paths for number in registry.get(it)}
+
+    for _ in range(2):
+        server.admin("schemas", "import", url)
+        assert ids(ours) == ids(source)
+    assert ours.get("/config/orders-value")["compatibilityLevel"] == "FULL"
+    for kind in TYPES:
+        assert [it.get("json") for it in decoded(server, kind)] == [ORDER]
+        assert deserialized(server.url, kind, read(server, kind)) == [ORDER]
+    assert ours.register("new", '"long"') > max(ids(source).values())

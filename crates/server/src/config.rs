@@ -10,6 +10,7 @@ mod documentation;
 mod embedded_nats;
 mod file;
 mod home_path;
+mod http;
 mod kafka;
 mod kafka_names;
 mod key;
@@ -23,6 +24,7 @@ mod nats_syntax;
 mod nearest;
 mod operations;
 mod policy_file;
+mod schemas;
 mod settings;
 mod tiered;
 mod user_stores;
@@ -39,22 +41,22 @@ use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
 use thiserror::Error;
 
 use access::{Access, AccessError, FIRST_USER_VARIABLE};
-use addresses::{AddressError, Addresses, ClientSettings, bind_address};
+use addresses::{AddressError, Addresses, ClientSettings};
 pub(crate) use addresses::{HostPort, is_loopback, is_wildcard};
 pub(crate) use clustering::{Clustering, ClusteringError, PeerListening, SecretSource};
 pub(crate) use documentation::Documentation;
 pub(crate) use embedded_nats::{EmbeddedNats, EmbeddedNatsError};
+use http::{api_limits, console, http, http_api, http_tls};
 use kafka::{Kafka, KafkaError, Surroundings};
 pub(crate) use listed::Listed;
 pub(crate) use master_keys::{KEY_VARIABLE, MasterKeySources};
 pub(crate) use nats::NatsError;
 pub(crate) use nats_file::NatsFile;
 pub(crate) use operations::{Logging, Stopping};
+pub(crate) use schemas::{Registry, Schemas};
 pub(crate) use settings::{SettingError, Settings};
 pub(crate) use value::Raw;
 
-/// The port for health checks and metrics, if `http.listen` has none.
-const HTTP_PORT_DEFAULT: u16 = 9293;
 /// With a shorter timeout, a consumer would leave its group at every short pause of a busy machine.
 const GROUP_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// With a shorter interval, a server with little data would read it all the time.
@@ -71,6 +73,8 @@ pub(crate) struct Config {
     pub(crate) http_tls: HttpTls,
     /// `None` = the HTTP listener serves only health and metrics.
     pub(crate) http_api: Option<HttpApiConfig>,
+    /// The limits of the routes on `schemas.listen`.
+    pub(crate) registry_api: HttpApiConfig,
     /// `None` = there is no web console.
     pub(crate) console: Option<ConsoleConfig>,
     pub(crate) data_directory: PathBuf,
@@ -118,6 +122,7 @@ pub(crate) struct Config {
     pub(crate) nats: Option<AttachmentConfig>,
     /// `None` = there is no listener for Kafka's clients.
     pub(crate) kafka: Option<Kafka>,
+    pub(crate) schemas: Schemas,
     /// Warnings for the operator, which are printed once logging has started.
     pub(crate) warnings: Vec<String>,
 }
@@ -152,6 +157,8 @@ pub(crate) enum ConfigError {
     Tracing(#[from] operations::TracingError),
     #[error(transparent)]
     Tiered(#[from] tiered::TieredError),
+    #[error(transparent)]
+    Schemas(#[from] schemas::SchemasError),
     #[error("`listen`: {0}")]
     Listen(AddressError),
     #[error("`host`: {0}")]
@@ -224,6 +231,7 @@ impl Config {
             addresses,
             http: http(&settings)?,
             http_api: http_api(&settings)?,
+            registry_api: api_limits(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,
             data_directory,
             is_data_private: settings.flag("data.private"),
@@ -257,6 +265,7 @@ impl Config {
             namespace,
             clustering,
             embedded_nats: EmbeddedNats::new(&settings)?,
+            schemas: Schemas::new(&settings, &mut warnings)?,
             warnings,
         }
         .with_safe_listeners()
@@ -266,6 +275,9 @@ impl Config {
         self.access.check_listener("listen", &self.addresses.bind.host, self.tls.is_some())?;
         if let Some(http) = self.http.as_ref().filter(|_| self.http_api.is_some() || self.console.is_some()) {
             self.access.check_listener("http.listen", &http.host, self.http_tls != HttpTls::None)?;
+        }
+        if let Some(registry) = &self.schemas.listen {
+            self.access.check_listener("schemas.listen", &registry.host, self.http_tls != HttpTls::None)?;
         }
         if let Some(Kafka { config, has_tls }) = &self.kafka {
             config
@@ -329,62 +341,6 @@ fn even_quorum(voters_max: u64) -> Option<String> {
              to {more}, or to {fewer}"
         )
     })
-}
-
-fn http(settings: &Settings) -> Result<Option<HostPort>, ConfigError> {
-    match settings.text("http.listen") {
-        None => Ok(None),
-        Some(off) if off.eq_ignore_ascii_case("off") || off.eq_ignore_ascii_case("false") => Ok(None),
-        Some(listen) => {
-            let default = HostPort::new("127.0.0.1", HTTP_PORT_DEFAULT);
-            bind_address(&listen, default).map(Some).map_err(ConfigError::HttpListen)
-        }
-    }
-}
-
-/// Operators have opened the HTTP port to their monitoring because it was read-only. So the API is not on there unless
-/// they say so.
-fn http_api(settings: &Settings) -> Result<Option<HttpApiConfig>, ConfigError> {
-    let origins: Result<_, _> = settings.list("http.origins").iter().map(|origin| origin.parse()).collect();
-    let config = HttpApiConfig {
-        origins: origins.map_err(ConfigError::HttpOrigin)?,
-        body_bytes_max: size(settings, "limits.http.bytes"),
-    };
-    let is_on = |address: HostPort| match settings.is_given("http.api") {
-        true => settings.flag("http.api"),
-        false => liftbridge_types::is_loopback(&address.host),
-    };
-    Ok(http(settings)?.is_some_and(is_on).then_some(config))
-}
-
-/// The console can change as much as the API, so it is not on by itself where the API is off.
-fn console(settings: &Settings, addresses: &Addresses) -> Result<Option<ConsoleConfig>, ConfigError> {
-    let is_on = match (http(settings)?, settings.is_given("console.enabled")) {
-        (None, _) => false,
-        (Some(_), true) => settings.flag("console.enabled"),
-        (Some(address), false) => liftbridge_types::is_loopback(&address.host) && http_api(settings)?.is_some(),
-    };
-    let hosts = [settings.list("console.hosts"), vec![addresses.advertised_host.clone()]].concat();
-    Ok(is_on.then_some(ConsoleConfig { hosts }))
-}
-
-/// How the HTTP listener uses the certificates from `tls`: like the API, unless the settings say otherwise.
-fn http_tls(settings: &Settings, tls: Option<&TlsFiles>) -> Result<HttpTls, ConfigError> {
-    let has_authorities = tls.is_some_and(|files| files.client_authorities.is_some());
-    let wanted = match settings.text("http.tls").as_deref() {
-        None if has_authorities => HttpTls::Mutual,
-        None if tls.is_some() => HttpTls::Server,
-        None | Some("none") => HttpTls::None,
-        Some("mutual") => HttpTls::Mutual,
-        Some(_) => HttpTls::Server,
-    };
-    match (wanted, tls) {
-        (HttpTls::Server | HttpTls::Mutual, None) => {
-            Err(ConfigError::HttpTlsWithoutCertificate { value: settings.text("http.tls").unwrap_or_default() })
-        }
-        (HttpTls::Mutual, Some(_)) if !has_authorities => Err(ConfigError::MutualHttpWithoutAuthority),
-        _ => Ok(wanted),
-    }
 }
 
 fn server_id(settings: &Settings) -> Result<Option<BrokerId>, ConfigError> {

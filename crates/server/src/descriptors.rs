@@ -49,6 +49,8 @@ pub(crate) struct ConnectionShares {
     pub(crate) nats: usize,
     /// Connections of Kafka's clients.
     pub(crate) kafka: usize,
+    /// Connections to the port of the schema registry.
+    pub(crate) registry: usize,
 }
 
 impl ConnectionShares {
@@ -68,7 +70,7 @@ impl ConnectionShares {
                 "fewer connections than `limits.connections` are let in: half of the open files the process may have is kept for logs; raise its limit (`ulimit -n`, `LimitNOFILE=`)"
             );
         }
-        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0 }
+        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0, registry: 0 }
     }
 
     /// Divides the descriptors of the API between it and the Kafka listener. With enough of them, neither gets fewer
@@ -77,6 +79,12 @@ impl ConnectionShares {
         let each =
             limit.and_then(|limit| usize::try_from(limit / 4).ok()).map_or(self.api, |most| self.api.min(most.max(1)));
         Self { api: each, kafka: each, ..self }
+    }
+
+    /// Divides the descriptors of HTTP between its listener and that of the schema registry, in the same way.
+    pub(crate) fn with_registry(self, limit: Option<u64>) -> Self {
+        let most = limit.and_then(|limit| usize::try_from(limit / 16).ok()).map_or(usize::MAX, |most| most.max(1));
+        Self { http: self.http.min(most), registry: self.api.min(most), ..self }
     }
 }
 

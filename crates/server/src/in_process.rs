@@ -27,6 +27,8 @@ pub struct Addresses {
     pub nats: Option<SocketAddr>,
     /// For Kafka's clients.
     pub kafka: Vec<SocketAddr>,
+    /// For the clients of the schema registry, if it has a port of its own.
+    pub schemas: Option<SocketAddr>,
 }
 
 /// The server has not started, or has not stopped cleanly. The text is the line that `liftbridged` would print.

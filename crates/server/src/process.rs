@@ -11,6 +11,7 @@ mod nats_servers;
 mod numbered_zone;
 mod peer_listener;
 mod privacy;
+mod registry;
 mod reload;
 mod start_error;
 mod stop;
@@ -91,6 +92,7 @@ pub(crate) fn run(
     let shares =
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
+    let shares = if config.schemas.listen.is_some() { shares.with_registry(limit) } else { shares };
     let outcome = runtime.block_on(start_and_serve(Prepared { config, process, arguments, keys, shares }, supervisor));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
@@ -131,17 +133,19 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let starting = systemd::begin();
     tokio::spawn(Arc::clone(&process.log).end_changes());
     let guard = Guard::open(&config)?;
+    let schemas = registry::open(&config.schemas)?;
     let mut lock = lock_data_directory(&config)?;
     let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
     let peers = PeerListener::bind(&config, shares.peers).await?;
     process.watch_certificate("client", tls.clone());
     process.watch_certificate("peer", peers.as_ref().and_then(PeerListener::tls));
     let inspector = Inspector::new(metrics_page()?, Arc::clone(&process) as _);
-    let (server, http) = bind_grpc_and_http(&config, shares, tls.clone(), guard.gate.clone(), inspector).await?;
+    let ApiListeners { server, http, registry } =
+        bind_grpc_and_http(&config, shares, tls.clone(), guard.gate.clone(), inspector).await?;
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
-    let mut edges = Edges { server, http, peers, nats, kafka, tls, guard };
-    let broker_config = BrokerConfig { keys, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
+    let mut edges = Edges { server, http, registry, peers, nats, kafka, tls, guard };
+    let broker_config = BrokerConfig { keys, schemas, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut supervisor).await? else {
         return Ok(());
     };
@@ -252,13 +256,20 @@ fn metrics_page() -> Result<MetricsPage, StartError> {
     Ok(page)
 }
 
+/// The listeners that stop together.
+struct ApiListeners {
+    server: Server,
+    http: Option<HttpListener>,
+    registry: Option<HttpListener>,
+}
+
 async fn bind_grpc_and_http(
     config: &Config,
     shares: ConnectionShares,
     tls: Option<Arc<Tls>>,
     gate: Gate,
     inspector: Arc<Inspector>,
-) -> Result<(Server, Option<HttpListener>), StartError> {
+) -> Result<ApiListeners, StartError> {
     let grpc = ServerConfig {
         grpc_address: bindable(&config.addresses.bind),
         tls: tls.clone(),
@@ -269,21 +280,28 @@ async fn bind_grpc_and_http(
         local_socket: Some(config.data_directory.join(LOCAL_SOCKET)),
     };
     let server = Server::bind(grpc).await?;
-    let Some(address) = &config.http else { return Ok((server, None)) };
-    let http = HttpConfig {
+    let http_at = |address| HttpConfig {
         address: bindable(address),
         connections_max: shares.http,
         api: config.http_api.clone(),
         console: config.console.clone(),
-        certificates: tls,
+        certificates: tls.clone(),
         tls: config.http_tls,
         message_bytes_max: config.message_bytes_max,
-        inspector,
+        inspector: Arc::clone(&inspector),
         are_metrics_open: config.access.are_metrics_open,
-        gate,
+        gate: gate.clone(),
     };
-    let http = HttpListener::bind(http, server.lifetime()).await?;
-    Ok((server, Some(http)))
+    let (mut http, mut registry) = (None, None);
+    if let Some(address) = &config.http {
+        http = Some(HttpListener::bind(http_at(address), server.lifetime()).await?);
+    }
+    if let Some(address) = &config.schemas.listen {
+        let api = Some(config.registry_api.clone());
+        let own = HttpConfig { connections_max: shares.registry, api, console: None, ..http_at(address) };
+        registry = Some(HttpListener::bind_registry(own, server.lifetime()).await.map_err(StartError::RegistryBind)?);
+    }
+    Ok(ApiListeners { server, http, registry })
 }
 
 fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>) -> BrokerConfig {
@@ -358,16 +376,18 @@ fn announce(how: &str, config: &Config, edges: &Edges, supervisor: &Supervisor) 
         peer: edges.peers.as_ref().map(|peers| peers.network.address()),
         nats: edges.nats.as_ref().map(|nats| nats.endpoint.address()),
         kafka: edges.kafka.iter().flat_map(KafkaListener::addresses).copied().collect(),
+        schemas: edges.registry.as_ref().map(HttpListener::address),
     };
     if let Supervisor::Caller { listening, .. } = supervisor {
         // The caller waits only for the first of these.
         return drop(listening.send(addresses));
     }
-    let Addresses { grpc, http, peer, nats, kafka } = addresses;
+    let Addresses { grpc, http, peer, nats, kafka, schemas } = addresses;
     let http = http.map_or_else(|| "off".to_owned(), |address| address.to_string());
     let named = |name: &str, address: &SocketAddr| format!(" {name}={address}");
     let (peer, nats) = (peer.iter().map(|it| named("peer", it)), nats.iter().map(|it| named("nats", it)));
-    let others: String = peer.chain(nats).chain(kafka.iter().map(|it| named("kafka", it))).collect();
+    let (kafka, schemas) = (kafka.iter().map(|it| named("kafka", it)), schemas.iter().map(|it| named("schemas", it)));
+    let others: String = peer.chain(nats).chain(kafka).chain(schemas).collect();
     let mut stdout = std::io::stdout();
     let line = format!("{how}: grpc={grpc} http={http}{others} data={}", config.data_directory.display());
     systemd::status(&line);

@@ -100,6 +100,11 @@ impl Key {
         is_text && ["password", "secret", "token", "seed", "command", "url", "servers"].contains(&last)
     }
 
+    /// Whether this value must not be shown. Any URL may have a login, if only by mistake.
+    pub(crate) fn hides(&self, text: &str) -> bool {
+        self.is_secret() || text.contains("://") && text.contains(['@', '?'])
+    }
+
     /// Whether a reload applies it.
     pub(crate) fn is_live(&self) -> bool {
         ["logging.", "shutdown.", "tracing."].iter().any(|topic| self.name.starts_with(topic))

@@ -13,6 +13,7 @@ mod logging;
 mod nats;
 mod operations;
 mod own_streams;
+mod schemas;
 mod storage;
 mod streams;
 mod tiered;
@@ -41,6 +42,7 @@ pub(super) const TOPICS: &[Topic] = &[
     Topic { title: "Clustering", keys: clustering::KEYS },
     Topic { title: "NATS", keys: nats::KEYS },
     Topic { title: "Kafka", keys: kafka::KEYS },
+    Topic { title: "Schemas", keys: schemas::KEYS },
     Topic { title: "Cursors, groups and activity", keys: own_streams::KEYS },
     Topic { title: "Audit log", keys: audit::KEYS },
 ];

@@ -25,7 +25,7 @@ pub(crate) struct Changed {
 impl Listed {
     pub(crate) fn shown(&self) -> Vec<ShownSetting> {
         let shown = |ListedSetting { key, text, source }: &ListedSetting| {
-            let value = if key.is_secret() && !text.is_empty() { "***" } else { text };
+            let value = if key.hides(text) && !text.is_empty() { "***" } else { text };
             ShownSetting { name: key.name, value: value.to_owned(), source }
         };
         self.0.iter().map(shown).collect()

@@ -215,7 +215,7 @@ impl Settings {
         let Some(value) = Value::of(raw, key.kind) else {
             let hint = hint(raw);
             // After a reload, the error is in the log, and so in debug bundles.
-            let value = if key.is_secret() { Raw::Text("***".to_owned()) } else { raw.clone() };
+            let value = if key.hides(&raw.to_string()) { Raw::Text("***".to_owned()) } else { raw.clone() };
             return Err(SettingError::Invalid { place, value, kind: key.kind, hint });
         };
         if let Some(nanoseconds) = bare_nanoseconds(raw, &value) {

@@ -11,7 +11,7 @@ use rustix::fs::{Access, access};
 
 use super::guard::Guard;
 use super::start_error::StartError;
-use super::{nats_endpoint, peer_listener};
+use super::{nats_endpoint, peer_listener, registry};
 use crate::config::Config;
 
 /// All mistakes, one line each.
@@ -32,6 +32,7 @@ pub(crate) fn check_files(config: &Config) -> Vec<String> {
         peer_tls.err().map(StartError::PeerTls),
         peers.and_then(|peers| peer_listener::read_secret(peers.secret.as_ref()?).err()),
         config.master_keys.is_any().then(|| config.master_keys.read_all().err()).flatten().map(StartError::from),
+        registry::open(&config.schemas).err(),
         super::runtime()
             .map_err(StartError::Runtime)
             .and_then(|it| it.block_on(async { Guard::open(config).map(drop) }))

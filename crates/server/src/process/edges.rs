@@ -18,6 +18,8 @@ pub(super) struct Edges {
     pub(super) server: Server,
     /// It stops with `server`.
     pub(super) http: Option<HttpListener>,
+    /// The port of the schema registry. It stops with `server`, too.
+    pub(super) registry: Option<HttpListener>,
     pub(super) peers: Option<PeerListener>,
     pub(super) nats: Option<NatsEndpoint>,
     pub(super) kafka: Option<KafkaListener>,
@@ -30,7 +32,7 @@ impl Edges {
     /// Lets gRPC and HTTP answer for this broker. Call this again when the broker is ready.
     pub(super) async fn serve(&mut self, broker: &Broker) {
         self.server.serve(broker).await;
-        self.http.iter().for_each(|http| http.serve(broker));
+        self.http.iter().chain(&self.registry).for_each(|http| http.serve(broker));
     }
 
     /// Stops all listeners. After `grace`, the remaining connections are closed. The connections to other servers

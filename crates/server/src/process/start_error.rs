@@ -42,6 +42,10 @@ pub(crate) enum StartError {
     NatsEndpoint(#[from] EndpointError),
     #[error("{0}; set `kafka.listen` to a free address of this machine")]
     Kafka(#[from] liftbridge_kafka::BindError),
+    #[error("{0}; set `schemas.listen` to a free address of this machine")]
+    RegistryBind(BindError),
+    #[error("{0}; see the settings that begin with `schemas`")]
+    Registry(#[from] liftbridge_registry_client::RegistryFailure),
     #[error("{0}; see the settings that begin with `nats`")]
     Nats(#[from] AttachError),
     #[error(transparent)]
@@ -72,6 +76,7 @@ impl StartError {
             }
             Self::Stores(_)
             | Self::Policy(_)
+            | Self::Registry(_)
             | Self::Expelled { .. }
             | Self::Broker(Refused { .. } | Unreadable { .. }) => true,
             // A key command may ask a service that is away for a while.

@@ -28,6 +28,10 @@ pub const MAY_BE_STORED: &str = ": it may have been stored";
 /// before the time is over and gives the reason.
 pub const ANSWER_WITHIN: &str = "liftbridge-answer-within";
 
+/// A header of a `Restore` call. With any value, the schemas of the archive are left out, and streams that are checked
+/// against schemas are created all the same.
+pub const IGNORE_SCHEMAS: &str = "liftbridge-ignore-schemas";
+
 /// A header of a `Publish` or `PublishAsync` call. It is the compression of the messages, such as `lz4` or `zstd:1`,
 /// for streams that leave the compression to publishers.
 pub const COMPRESSION: &str = "liftbridge-compression";

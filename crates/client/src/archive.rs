@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_proto::v1 as wire;
 pub use liftbridge_proto::v1::{
     ArchiveStatusResponse as ArchiveStatus, Backup, ExplainedTier, LaggingPartition, RestoreMode, RestoreRequest,
     RestoreResponse as Restored, RestoredStream, SweepArchiveResponse as Swept, VerifyArchiveResponse as Verified,
 };
+use liftbridge_proto::{IGNORE_SCHEMAS, v1 as wire};
 use liftbridge_types::{Offset, PartitionId, Timestamp};
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 use crate::client::Client;
@@ -73,6 +74,16 @@ impl ArchiveCalls<'_> {
     /// Creates streams from an archive.
     pub async fn restore(self, request: RestoreRequest) -> Result<Restored, CallError> {
         self.work(request, async |mut it, request| it.restore(request).await).await
+    }
+
+    /// Like [`Self::restore`], but leaves out the schemas of the archive. It also creates the streams that are checked
+    /// against them, although their messages may then be decoded wrongly.
+    pub async fn restore_ignoring_schemas(self, request: RestoreRequest) -> Result<Restored, CallError> {
+        let call = async |mut it: ArchiveClient, mut request: Request<RestoreRequest>| {
+            request.metadata_mut().insert(IGNORE_SCHEMAS, MetadataValue::from_static("true"));
+            it.restore(request).await
+        };
+        self.work(request, call).await
     }
 
     /// Where the messages of a partition are, as its leader sees it, or else any server. Empty if it has nothing to

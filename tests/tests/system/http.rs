@@ -16,6 +16,8 @@ mod queues;
 mod readers;
 mod refusals;
 mod same_rows;
+mod schema_backups;
+mod schema_settings;
 mod transactions;
 mod websocket;
 

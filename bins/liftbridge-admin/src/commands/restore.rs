@@ -45,6 +45,10 @@ pub(crate) struct RestoreArguments {
     /// The old cluster is gone. If it comes back, it stops its uploads and sweeps.
     #[arg(long)]
     adopt: bool,
+    /// Leave out the schemas of the archive. Needed for checked streams if this cluster has other schemas under the
+    /// same ids.
+    #[arg(long)]
+    ignore_schemas: bool,
     /// Show what would be restored, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -85,7 +89,8 @@ struct StreamView {
 }
 
 pub(crate) async fn run(arguments: RestoreArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let RestoreArguments { source, backup, at, streams, rename, copy, adopt, dry_run, confirmation } = arguments;
+    let RestoreArguments { source, backup, at, streams, rename, copy, adopt, ignore_schemas, dry_run, confirmation } =
+        arguments;
     let mode = match (copy, adopt) {
         (true, _) => RestoreMode::Copy,
         (_, true) => RestoreMode::Adopt,
@@ -93,17 +98,18 @@ pub(crate) async fn run(arguments: RestoreArguments, client: &Client, output: &m
     };
     let at = at.map(Timestamp::as_nanos);
     let request = RestoreRequest { backup, at, streams, rename, ..source.request(mode) };
+    let restore = async |request: RestoreRequest| match ignore_schemas {
+        true => client.archive().restore_ignoring_schemas(request).await,
+        false => client.archive().restore(request).await,
+    };
     if dry_run || confirmation.asks() {
-        let plan = RestoredView::of(
-            client.archive().restore(RestoreRequest { dry_run: true, ..request.clone() }).await?,
-            false,
-        );
+        let plan = RestoredView::of(restore(RestoreRequest { dry_run: true, ..request.clone() }).await?, false);
         if dry_run {
             return output.result(&plan, || plan.text("would restore"));
         }
         confirmation.confirm_after(&plan.text("will restore"), "restore these streams")?;
     }
-    let restored = RestoredView::of(client.archive().restore(request).await?, true);
+    let restored = RestoredView::of(restore(request).await?, true);
     output.result(&restored, || restored.text("restored"))
 }
 

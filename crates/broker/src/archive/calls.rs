@@ -7,7 +7,8 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, Catalogue};
 use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name, is_restore_pin};
-use liftbridge_types::Timestamp;
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{Offset, Timestamp};
 use tokio::time::Instant;
 
 use super::checkpoints::{Checkpoint, ROUND_PATIENCE};
@@ -19,7 +20,7 @@ use crate::streams::is_reserved;
 
 /// The first backup of a large cluster uploads everything.
 const UPLOAD_PATIENCE: Duration = Duration::from_hours(24);
-/// How often a round is repeated because leaders have changed.
+/// How often a round is repeated because leaders or schemas have changed.
 const ROUNDS_MAX: usize = 3;
 /// A new cluster begins its archive just after its start. A request waits so long for that.
 const BEGIN_PATIENCE: Duration = Duration::from_secs(10);
@@ -138,8 +139,12 @@ impl AdminCalls<'_> {
             Ok(damage) => damage.map(str::to_owned),
             Err(error) => Some(format!("its earlier objects were not checked: {error}")),
         };
-        let backup = Backup::of(name.to_owned(), &self.node.write_backup(name, catalogue.time).await?);
-        Ok(Backup { remark: damage.or(backup.remark), ..backup })
+        let catalogue = self.node.write_backup(name, catalogue.time).await?;
+        let lack = (!self.node.has_all_schemas(&catalogue).await)
+            .then(|| "schemas have changed meanwhile: messages from after its time may lack theirs".to_owned());
+        let backup = Backup::of(name.to_owned(), &catalogue);
+        let others = [lack, backup.remark].into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
+        Ok(Backup { remark: damage.or(others), ..backup })
     }
 
     /// The backups, and the pins of restored streams, oldest first.
@@ -207,15 +212,29 @@ impl Node {
         Ok(access.archives().learn(&location)?)
     }
 
-    /// A round that is repeated if leaders change during it.
-    async fn complete_round(&self, is_backup: bool) -> Result<Checkpoint, ArchiveCallError> {
+    /// A round that is repeated if leaders change during it, or the schemas during that of a backup.
+    async fn complete_round(self: &Arc<Self>, is_backup: bool) -> Result<Checkpoint, ArchiveCallError> {
         for _ in 1..ROUNDS_MAX {
             let checkpoint = self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await?;
-            if !checkpoint.has_moved {
+            let needs_schemas = is_backup && checkpoint.gap.is_none();
+            if !checkpoint.has_moved && (!needs_schemas || self.has_all_schemas(&checkpoint.catalogue).await) {
                 return Ok(checkpoint);
             }
         }
         self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
+    }
+
+    /// Whether a catalogue has the whole registry as it is now. Leaders upload at different moments, so a message may
+    /// name a schema that was registered after the upload of `__schemas`.
+    async fn has_all_schemas(self: &Arc<Self>, catalogue: &Catalogue) -> bool {
+        let (broker, request) = (Broker::of(Arc::clone(self)), Authorized::internal(()));
+        if broker.agreed(SCHEMAS.name).is_none() || broker.schemas().registry_at_hand(&request).is_err() {
+            return true;
+        }
+        let stream = catalogue.streams.iter().find(|it| it.definition.name.as_str() == SCHEMAS.name);
+        let archived = stream.and_then(|it| it.pointers.first()).map_or(Offset::ZERO, |pointer| pointer.end);
+        let is_read = broker.schemas().registry(&request).await.is_ok();
+        is_read && self.schemas.copy.followed.lock().end <= archived
     }
 
     /// Why a backup may lack messages of earlier uploads. Lost ones are uploaded again first, if a leader has them.

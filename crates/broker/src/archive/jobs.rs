@@ -9,6 +9,7 @@ use liftbridge_commitlog::{LogView, SegmentSummary};
 use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
 use liftbridge_partition::{Partition, ReadFailure, RunState, retention_limits};
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
+use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{ObjectId, Offset};
 
 use crate::node::Node;
@@ -48,7 +49,8 @@ pub(super) enum Progress {
 pub(super) fn led_here(node: &Node) -> Vec<Led> {
     let mut streams = node.replicas.streams.all();
     streams.retain(|stream| !Inflow::of(&stream.settings.topic_configs).is_some_and(Inflow::is_mount));
-    streams.sort_unstable_by_key(|stream| stream.id);
+    // Schemas come last, so that the round has those of all messages that it takes from this server.
+    streams.sort_unstable_by_key(|stream| (stream.name.as_str() == SCHEMAS.name, stream.id));
     let of_stream = |stream: &Arc<LocalStream>| -> Vec<Led> {
         let replicas = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
         replicas.map(|replica| Led { stream: Arc::clone(stream), replica: Arc::clone(replica), goal: None }).collect()
@@ -57,10 +59,16 @@ pub(super) fn led_here(node: &Node) -> Vec<Led> {
 }
 
 impl Led {
+    /// Whether regular rounds upload it. Tiered messages cannot be read without their schemas, so those go along.
+    fn is_uploaded(&self, node: &Node) -> bool {
+        let has_schemas = self.stream.name.as_str() == SCHEMAS.name && node.member.owns(SCHEMAS.name);
+        self.stream.settings.tiered || has_schemas && node.replicas.streams.all().iter().any(|it| it.settings.tiered)
+    }
+
     /// The end of the messages that a regular round uploads.
     pub(super) fn regular_goal(&self, node: &Node, segments: &[SegmentSummary]) -> Offset {
         let (settings, committed) = (&self.stream.settings, self.replica.published_state().seen().decided.decided_end);
-        match settings.tiered {
+        match self.is_uploaded(node) {
             true if node.replicas.archive.config.uploads_newest || settings.compact_enabled => committed,
             true => segments.last().map_or(Offset::ZERO, |newest| newest.offsets.start.min(committed)),
             false => Offset::ZERO,
@@ -76,7 +84,7 @@ impl Led {
     ) -> Result<Progress, ArchiveError> {
         let Some((name, agreed, stream)) = self.agreed(node) else { return Ok(Progress::Done) };
         let (settings, seen) = (self.stream.settings.clone(), self.replica.published_state().seen());
-        let (uploads, archived) = (settings.tiered || orders.is_backup, agreed.archived());
+        let (uploads, archived) = (self.is_uploaded(node) || orders.is_backup, agreed.archived());
         if !uploads && archived.is_none() {
             return Ok(Progress::Done);
         }

@@ -1,10 +1,11 @@
 //! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions`,
-//! `queues` and `rights` add the rest.
+//! `queues`, `schemas` and `rights` add the rest.
 
 mod plan;
 mod positions;
 mod queues;
 mod rights;
+mod schemas;
 mod state;
 
 use std::sync::Arc;
@@ -15,11 +16,12 @@ use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, DeleteS
 use liftbridge_types::{StreamId, Timestamp};
 use tokio::time::Instant;
 
-use crate::broker::AdminCalls;
+use crate::broker::{AdminCalls, Broker};
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
 use crate::streams::{Inflow, is_half_restored};
 use plan::{Plan, Planned};
+use schemas::Schemas;
 
 /// How long the answer waits for copies. They go on afterwards.
 const COPY_PATIENCE: Duration = Duration::from_secs(60);
@@ -62,6 +64,8 @@ pub struct Restore {
     pub rename: Option<String>,
     /// What becomes of the old objects.
     pub mode: RestoreMode,
+    /// Whether the old schemas are left out, and checked streams are created all the same.
+    pub ignores_schemas: bool,
     /// Whether nothing is changed.
     pub is_trial: bool,
 }
@@ -98,14 +102,15 @@ impl AdminCalls<'_> {
     /// Creates streams from an archive. Once it has begun to change the cluster, it goes on without its caller.
     ///
     /// # Errors
-    /// When the archive cannot be read, or one of the streams exists.
+    /// When the archive cannot be read, one of the streams exists, or a checked one would lack its schemas.
     pub async fn restore(self, request: Authorized<Restore>) -> Result<Restored, ArchiveCallError> {
         let (request, node) = (request.into_request(), Arc::clone(self.node));
         self.broker.check_level(ARCHIVE_LEVEL)?;
         let plan = Plan::make(&node, request).await?;
-        let mut restored = plan.described();
+        let (mut schemas, mut restored) = (Schemas::plan(self.broker, &plan).await?, plan.described());
+        restored.notes.append(&mut schemas.notes);
         if !plan.request.is_trial {
-            let carried_out = tokio::spawn(async move { carry_out(&node, &plan).await }).await;
+            let carried_out = tokio::spawn(async move { carry_out(&node, &plan, schemas).await }).await;
             restored.notes.extend(carried_out.map_err(|error| ArchiveCallError::Unavailable(error.to_string()))??);
         }
         Ok(restored)
@@ -113,7 +118,7 @@ impl AdminCalls<'_> {
 }
 
 /// Returns further notes.
-async fn carry_out(node: &Arc<Node>, plan: &Plan) -> Result<Vec<String>, ArchiveCallError> {
+async fn carry_out(node: &Arc<Node>, plan: &Plan, schemas: Schemas) -> Result<Vec<String>, ArchiveCallError> {
     let mode = plan.request.mode;
     if !matches!(mode, RestoreMode::Copy | RestoreMode::Mount) {
         plan.pin(node.replicas.clock.now()).await?;
@@ -121,6 +126,8 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan) -> Result<Vec<String>, Archive
     let is_mount = mode.is_mount();
     // Nothing is created if these cannot be read.
     let positions = if is_mount { positions::Positions::default() } else { positions::read(plan).await? };
+    // No message is readable before its schema is.
+    schemas.store(&Broker::of(Arc::clone(node))).await?;
     let mut notes = Vec::new();
     // The rules come first, so that they cover the streams from their first moment.
     if plan.restores_rights() {

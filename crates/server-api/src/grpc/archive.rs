@@ -5,8 +5,8 @@ use liftbridge_broker::{
     Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, RestoredStream,
 };
 use liftbridge_gate::Need;
-use liftbridge_proto::v1;
 use liftbridge_proto::v1::archive_server::Archive;
+use liftbridge_proto::{IGNORE_SCHEMAS, v1};
 use liftbridge_types::Timestamp;
 use tonic::{Request, Response, Status};
 
@@ -184,6 +184,7 @@ impl ApiService {
     }
 
     async fn on_restore(&self, call: Call<v1::RestoreRequest>) -> Result<v1::RestoreResponse, Status> {
+        let ignores_schemas = call.request.metadata().contains_key(IGNORE_SCHEMAS);
         let (caller, wire) = call.into_parts();
         let mode = match v1::RestoreMode::try_from(wire.mode).map_err(|_| status::invalid(&"unknown `mode`"))? {
             v1::RestoreMode::Refer => RestoreMode::Refer,
@@ -198,7 +199,8 @@ impl ApiService {
             return Err(status::invalid(&"the URL of a store has no credentials: the servers use their own"));
         }
         let at = at.map(Timestamp::from_nanos);
-        let request = Restore { url, cluster_id, backup, at, streams, rename, mode, is_trial: dry_run };
+        let request =
+            Restore { url, cluster_id, backup, at, streams, rename, mode, ignores_schemas, is_trial: dry_run };
         let changed = caller.change(request, |it| self.broker.admin().restore(it)).await;
         let restored = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
         let stream = |RestoredStream { name, partitions, messages, bytes, newest_time }| v1::RestoredStream {

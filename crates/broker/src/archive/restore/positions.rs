@@ -10,6 +10,7 @@ use futures_util::future::try_join_all;
 use liftbridge_groups::cursors::{CursorName, stored_cursor};
 use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
 use liftbridge_metadata_raft::CataloguedCursor;
+use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, Timestamp, group_of_cursor};
 
 use super::plan::{Plan, Planned};
@@ -19,7 +20,7 @@ use crate::node::Node;
 use crate::streams::{CURSORS, QUEUES};
 
 /// The internal streams whose state a restore brings back.
-const TABLES: [&str; 3] = [CURSORS.name, KAFKA_GROUPS, QUEUES.name];
+const TABLES: [&str; 4] = [CURSORS.name, KAFKA_GROUPS, QUEUES.name, SCHEMAS.name];
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
 /// How long a restore looks for the coordinator of Kafka's groups.
@@ -48,7 +49,7 @@ struct RestoredPartition {
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
-    let [cursors, kafka, queues] = TABLES;
+    let [cursors, kafka, queues, _] = TABLES;
     let stored = read_table(plan, cursors, None).await?.into_iter().flatten().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
@@ -59,6 +60,12 @@ pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
     let queues = read_table(plan, queues, Some(until)).await?.into_iter().map(super::queues::states_in).collect();
     let kafka = read_table(plan, kafka, None).await?.into_iter().flatten().collect();
     Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues })
+}
+
+/// All archived records of the registry, whatever the time of the request: compaction may have left only later ones.
+pub(super) async fn read_schemas(plan: &Plan) -> Result<Table, ArchiveCallError> {
+    let [.., schemas] = TABLES;
+    Ok(read_table(plan, schemas, None).await?.into_iter().flatten().collect())
 }
 
 /// The table of each partition.

@@ -1,0 +1,130 @@
+//! Restores the registry of schemas. Messages name their schemas by id, so all ids are kept, or no schema is restored.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::SCHEMAS_LEVEL;
+use liftbridge_schemas::{Change, Code, Registry};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{SchemaCheck, SchemaSettings, TopicConfigs};
+
+use super::plan::{Plan, Planned};
+use super::positions::read_schemas;
+use crate::broker::Broker;
+use crate::errors::ArchiveCallError::{self, Refused, Unavailable};
+use crate::schemas::ChangeSchemas;
+
+/// The most ids that a text names.
+const NAMED_IDS_MAX: usize = 20;
+
+/// What becomes of the old cluster's schemas.
+#[derive(Default)]
+pub(super) struct Schemas {
+    /// `None` = nothing is stored.
+    old: Option<Arc<Registry>>,
+    /// What the operator has to know.
+    pub(super) notes: Vec<String>,
+}
+
+impl Schemas {
+    /// Compares the old registry with this cluster's. Nothing is changed.
+    pub(super) async fn plan(broker: &Broker, plan: &Plan) -> Result<Self, ArchiveCallError> {
+        let Some(stream) = plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == SCHEMAS.name) else {
+            return Ok(Self::default());
+        };
+        let is_checked = |it: &&Planned| SchemaSettings::of(&it.stream.definition.overrides.topic_configs).is_on();
+        let checked = plan.streams.iter().find(is_checked).map(|planned| &planned.stream.definition.name);
+        if plan.request.mode.is_mount() {
+            // The old cluster goes on giving out ids, so no copy of them would stay right.
+            let note = "a mount brings no schemas: decode its messages with the registry of their own cluster";
+            return Ok(Self { old: None, notes: Vec::from_iter(checked.map(|_| note.to_owned())) });
+        }
+        let mut old = Registry::default();
+        read_schemas(plan).await?.iter().for_each(|(key, value)| old.apply(key, value));
+        let has_losses = !plan.archives.losses(std::slice::from_ref(stream)).await?.incomplete.is_empty();
+        let lack = "records of `__schemas` are lost or cannot be read, so some messages may lack their schemas";
+        let mut notes = Vec::from_iter((has_losses || old.damage().is_some()).then(|| lack.to_owned()));
+        if old.schema_count() == 0 {
+            return Ok(Self { old: None, notes });
+        }
+        let reason = match (obstacle(broker, &old).await?, checked) {
+            (Some(obstacle), Some(name)) if !plan.request.ignores_schemas => {
+                return Err(Refused(format!(
+                    "stream `{name}` is checked against schemas, and those of the archive cannot be restored: \
+                     {obstacle}. Restore into a new cluster, or leave the schemas out with --ignore-schemas"
+                )));
+            }
+            (Some(obstacle), _) => obstacle,
+            (None, _) if plan.request.ignores_schemas => "the command has --ignore-schemas".to_owned(),
+            (None, _) => {
+                notes.push(format!(
+                    "the registry gets the schemas of the archive with their ids: {}",
+                    old.schema_count()
+                ));
+                return Ok(Self { old: Some(Arc::new(old)), notes });
+            }
+        };
+        notes.push(format!("the schemas are left out, so messages may be decoded wrongly or not at all: {reason}"));
+        Ok(Self { old: None, notes })
+    }
+
+    /// Adds the schemas that this cluster lacks.
+    pub(super) async fn store(self, broker: &Broker) -> Result<(), ArchiveCallError> {
+        let Some(old) = self.old else { return Ok(()) };
+        let request = ChangeSchemas { change: Change::Restore(old), only_managers_register: false };
+        let changed = broker.schemas().change(Authorized::internal(request)).await;
+        changed
+            .map(drop)
+            .map_err(|error| Refused(format!("the restore has stopped at the schemas: {error}. Repeat the command")))
+    }
+}
+
+/// Why this cluster cannot take the old schemas.
+async fn obstacle(broker: &Broker, old: &Registry) -> Result<Option<String>, ArchiveCallError> {
+    if let Err(error) = broker.check_level(SCHEMAS_LEVEL) {
+        return Ok(Some(error.to_string()));
+    }
+    let request = Authorized::internal(());
+    // Catching up would create `__schemas`, and a trial changes nothing. The change itself compares again.
+    let own = match broker.agreed(SCHEMAS.name) {
+        Some(_) => broker.schemas().registry(&request).await,
+        None => broker.schemas().registry_at_hand(&request),
+    };
+    match own {
+        Ok(own) => Ok(own.damage().map(str::to_owned).or_else(|| differences(&own.differing_ids(old)))),
+        Err(error) if error.code == Code::Elsewhere => Ok(Some(error.to_string())),
+        Err(error) => Err(Unavailable(error.to_string())),
+    }
+}
+
+fn differences(ids: &[i32]) -> Option<String> {
+    let mut named = Vec::from_iter(ids.iter().take(NAMED_IDS_MAX).map(i32::to_string)).join(", ");
+    if let more @ 1.. = ids.len().saturating_sub(NAMED_IDS_MAX) {
+        let _ = write!(named, " and {more} more");
+    }
+    (!ids.is_empty()).then(|| format!("these ids differ in this cluster's registry: {named}"))
+}
+
+/// Lets a renamed stream keep its subjects. Under the new name the registry has none, so every publish would fail.
+pub(super) fn keep_subjects(configs: &mut TopicConfigs, old_name: &str) {
+    let SchemaSettings { value, key, .. } = SchemaSettings::of(configs);
+    for (config, part) in [(SchemaSettings::SUBJECT, value), (SchemaSettings::KEY_SUBJECT, key)] {
+        let subject = part.subject.replace('%', old_name);
+        if part.check != SchemaCheck::Off && SchemaSettings::check_config(config, &subject).is_ok() {
+            configs.set(config, &subject);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_of_ids_is_cut() {
+        assert_eq!(differences(&[]), None);
+        assert!(differences(&[1, 7]).unwrap().ends_with(": 1, 7"));
+        assert!(differences(&Vec::from_iter(1..=25)).unwrap().ends_with("19, 20 and 5 more"));
+    }
+}

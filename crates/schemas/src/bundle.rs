@@ -70,33 +70,37 @@ impl Bundle {
     pub(crate) fn imports(&self) -> Result<Vec<Import<'_>>, InvalidSchema> {
         check_size(&self.own)?;
         let mut imports = Vec::new();
-        self.gather(&self.own, 0, &mut BTreeSet::new(), &mut imports)?;
+        self.gather(&self.own, 0, &mut BTreeMap::new(), &mut imports)?;
         Ok(imports)
     }
 
+    /// Returns how deep the references of `of` are. `done` has the same for each name.
     fn gather<'a>(
         &'a self,
         of: &'a SchemaDefinition,
         depth: usize,
-        done: &mut BTreeSet<&'a str>,
+        done: &mut BTreeMap<&'a str, usize>,
         imports: &mut Vec<Import<'a>>,
-    ) -> Result<(), InvalidSchema> {
-        if depth > BUNDLE_DEPTH_MAX {
+    ) -> Result<usize, InvalidSchema> {
+        let mut height = 0;
+        for reference in of.references.iter().filter(|_| depth <= BUNDLE_DEPTH_MAX) {
+            let name = reference.name.as_str();
+            if !done.contains_key(name) {
+                let missing = || InvalidSchema::new(format_args!("the reference {} is missing", reference.target));
+                let found = self.found.get(&reference.target).ok_or_else(missing)?;
+                let below = self.gather(found, depth + 1, done, imports)?;
+                done.entry(name).or_insert_with(|| {
+                    imports.push(Import { name, text: &found.text });
+                    below
+                });
+            }
+            height = height.max(done[name] + 1);
+        }
+        if depth + height > BUNDLE_DEPTH_MAX {
             let reason = format!("its references form a circle, or are more than {BUNDLE_DEPTH_MAX} deep");
             return Err(InvalidSchema::new(reason));
         }
-        for reference in &of.references {
-            if done.contains(reference.name.as_str()) {
-                continue;
-            }
-            let missing = || InvalidSchema::new(format_args!("the reference {} is missing", reference.target));
-            let found = self.found.get(&reference.target).ok_or_else(missing)?;
-            self.gather(found, depth + 1, done, imports)?;
-            if done.insert(&reference.name) {
-                imports.push(Import { name: &reference.name, text: &found.text });
-            }
-        }
-        Ok(())
+        Ok(height)
     }
 }
 

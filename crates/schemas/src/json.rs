@@ -6,6 +6,7 @@ mod encode;
 #[cfg(test)]
 mod tests;
 mod types;
+mod work;
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
@@ -14,6 +15,8 @@ use serde_json::Value;
 
 use self::documents::Documents;
 use crate::bundle::Import;
+use crate::input::Items;
+use crate::limits::JSON_BYTES_MAX;
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::row::Cell;
 use crate::schema::Forms;
@@ -21,16 +24,29 @@ use crate::schema::Forms;
 /// The bounds of one pattern. The engine without backtracking has no look-ahead, which schemas use.
 const BACKTRACK_STEPS_MAX: usize = 100_000;
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+/// `jsonschema` compiles up to 16 targets of `$ref` within each other, and each can be 100 deep. That takes more than
+/// the stack of a server's thread. Only the part that is used takes memory.
+const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     documents: Documents,
     validator: Validator,
+    /// Of a value.
+    depth_max: usize,
 }
 
 impl JsonSchema {
     pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let documents = Documents::parse(text, imports)?;
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
+            let compiling = thread.spawn_scoped(scope, || Self::build(text, imports)).expect("a thread can be started");
+            compiling.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    fn build(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        let (documents, chain_length) = Documents::parse(text, imports)?;
         let root = documents.root().value;
         let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACK_STEPS_MAX).size_limit(PATTERN_BYTES_MAX);
         let options = jsonschema::options().should_validate_formats(false).with_pattern_options(patterns);
@@ -38,7 +54,7 @@ impl JsonSchema {
         let options = if root.get("$schema").is_none() { options.with_draft(Draft::Draft7) } else { options };
         let built = options.with_retriever(documents.clone()).build(root);
         let validator = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
-        Ok(Self { documents, validator })
+        Ok(Self { documents, validator, depth_max: work::depth_max(chain_length) })
     }
 
     pub(crate) fn forms(&self, text: &str) -> Forms {
@@ -54,14 +70,19 @@ impl JsonSchema {
 
     pub(crate) fn check(&self, value: &[u8]) -> Result<(), Misfit> {
         let value: Value = serde_json::from_slice(value).map_err(Misfit::no_json)?;
+        work::check_size(&value, 0, self.depth_max, &mut Items::default())?;
         if self.validator.is_valid(&value) {
             return Ok(());
         }
-        Err(self.validator.validate(&value).err().map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
+        let searched = work::is_searchable(self.documents.root(), &value).then(|| self.validator.validate(&value));
+        Err(searched.and_then(Result::err).map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
     }
 
     /// The value as it is, on one line.
     pub(crate) fn decode(value: &[u8]) -> Result<Vec<u8>, Misfit> {
+        if value.len() > JSON_BYTES_MAX {
+            return Err(Misfit::too_much_json());
+        }
         serde_json::from_slice::<IgnoredAny>(value).map_err(Misfit::no_json)?;
         // In valid JSON, a line break can only be a blank between tokens.
         Ok(value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect())

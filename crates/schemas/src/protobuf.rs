@@ -4,6 +4,7 @@ mod check;
 mod compatibility;
 mod encode;
 mod files;
+mod guard;
 mod print;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,7 @@ use self::check::Layout;
 use self::print::Order;
 use crate::bundle::Import;
 use crate::input::{Input, write_count};
-use crate::limits::JSON_BYTES_MAX;
+use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::schema::{Forms, RecordType};
 
@@ -92,7 +93,7 @@ impl Protobuf {
         self.check(record, value)?;
         let message = DynamicMessage::decode(self.layouts[record.0].descriptor.clone(), value).map_err(Misfit::new)?;
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
-        let mut json = serde_json::Serializer::new(BoundedJson(Vec::new()));
+        let mut json = serde_json::Serializer::with_formatter(BoundedJson(Vec::new()), OpenObjects(0));
         message.serialize_with_options(&mut json, &options).map_err(Misfit::new)?;
         Ok(json.into_inner().0)
     }
@@ -100,6 +101,22 @@ impl Protobuf {
 
 fn no_message() -> Misfit {
     Misfit::new("the file has no such message")
+}
+
+/// Bounds the nesting within an `Any`, whose content the check sees only as bytes.
+struct OpenObjects(usize);
+
+impl serde_json::ser::Formatter for OpenObjects {
+    fn begin_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        // The outermost message has the depth 0, and the innermost one can have an empty map.
+        if self.0 > DEPTH_MAX + 2 { Err(io::Error::other(Misfit::too_deep())) } else { json.write_all(b"{") }
+    }
+
+    fn end_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        json.write_all(b"}")
+    }
 }
 
 struct BoundedJson(Vec<u8>);

@@ -99,7 +99,11 @@ pub(crate) fn bounded(work: impl FnOnce() + Send + 'static) {
     let (done, ended) = mpsc::channel();
     let name = std::thread::current().name().unwrap_or_default().to_owned();
     let thread = std::thread::Builder::new().name(name).stack_size(2 * 1024 * 1024);
-    thread.spawn(move || done.send(work())).unwrap();
+    let run = move || {
+        work();
+        done.send(())
+    };
+    thread.spawn(run).unwrap();
     ended.recv_timeout(Duration::from_secs(60)).unwrap();
 }
 
@@ -136,18 +140,16 @@ pub(crate) fn damaged_text(good: &str) -> impl Strategy<Value = String> + use<> 
     damaged(good.as_bytes().to_vec()).prop_map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// A text that compiles must read itself, and its stored form must be the same schema.
+/// A text that compiles must read itself, and its canonical form must be the same schema.
 pub(crate) fn try_schema(language: SchemaType, text: &str) {
     let compile = |text: &str| Schema::compile(&Bundle::new(SchemaDefinition::new(language, text)));
     let Ok(schema) = compile(text) else { return };
-    let forms = schema.forms(text);
-    match compile(&forms.stored) {
-        Ok(again) => {
-            assert_eq!(again.forms(&forms.stored).canonical, forms.canonical);
-            assert_eq!(again.reads(&again, false), Ok(Ok(())));
-        }
-        // A descriptor can say what no source text can. The registry then refuses it.
-        Err(error) => assert_eq!(language, SchemaType::Protobuf, "{error}"),
+    let canonical = schema.forms(text).canonical;
+    // A descriptor in base64 can say what no source text can. The registry compiles its text again.
+    if language != SchemaType::Protobuf || text.contains(' ') {
+        let again = compile(&canonical).unwrap();
+        assert_eq!(again.forms(&canonical).canonical, canonical);
+        assert_eq!(again.reads(&schema, false), Ok(Ok(())));
     }
-    drop((decode(&schema, b"\x0a\x00"), encode(&schema, "{'a':'1'}", CSV)));
+    drop((decode(&schema, b"\x0a\x00"), decode(&schema, b"\x08\x01"), encode(&schema, "{'a':'1','m.k':'1'}", CSV)));
 }

@@ -166,8 +166,12 @@ impl Writer<'_> {
             |writer: &mut Self, cell: &Cell<'_>| writer.attempt(|it| it.any(field.type_id, cell, source)).is_ok();
         let default = |writer: &mut Self, reason: &str| {
             let default = Cell::parse(field.default.as_deref().ok_or_else(|| Misfit::new(reason))?)?;
-            let source = Source { is_default: true, depth: source.depth, ..Source::default() };
-            let written = writer.any(field.type_id, &default, source);
+            let inner = Source { is_default: true, depth: source.depth, ..Source::default() };
+            let written = writer.any(field.type_id, &default, inner);
+            if source.is_default {
+                // The outermost default names the fault.
+                return written;
+            }
             written.map_err(|it| Misfit::new(format_args!("its default in the schema is wrong: {}", it.reason())))
         };
         match cell {

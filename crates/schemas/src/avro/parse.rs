@@ -75,7 +75,16 @@ impl Parser {
         };
         let Type { name, .. } = &self.types[id];
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", name));
-        write_json(if namespace == scope.namespace { short } else { name }, &mut self.text);
+        let is_own = namespace == scope.namespace;
+        // The short name must not mean a primitive type, or another type of this namespace.
+        let is_hidden = || self.named.get(&full_name(name, scope.namespace)).is_some_and(|other| *other != id);
+        match is_own && primitive(short).is_none() {
+            true => write_json(short, &mut self.text),
+            false if defined == Some(id) && is_hidden() => {
+                write_json(&format!(".{name}"), &mut self.text);
+            }
+            false => write_json(name, &mut self.text),
+        }
         Ok(id)
     }
 

@@ -58,9 +58,15 @@ impl<'a> Written<'a> {
         self.parts.iter().filter_map(move |part| part.get(keyword))
     }
 
-    /// The schema of the properties that it does not name.
-    fn additional(&self) -> Node<'a> {
-        self.all("additionalProperties").next().unwrap_or(self.parts[0].within(&ANYTHING))
+    /// Each part bounds the values by itself, so one for which `holds` succeeds is enough. Those with one of the
+    /// `keywords` are tried, or else the first one.
+    fn in_some_part(
+        &self,
+        keywords: &[&str],
+        mut holds: impl FnMut(Node<'a>) -> Result<(), Misfit>,
+    ) -> Result<(), Misfit> {
+        let mut parts = self.parts.iter().copied().filter(|part| keywords.iter().any(|it| part.get(it).is_some()));
+        holds(parts.next().unwrap_or(self.parts[0])).or_else(|first| parts.find_map(|it| holds(it).ok()).ok_or(first))
     }
 }
 
@@ -147,10 +153,18 @@ impl Rules {
 
     fn properties_follow(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
         for (name, reader) in own.members() {
-            let named = written.all("properties").find_map(|properties| properties.get(name));
-            let writer = named.unwrap_or_else(|| written.additional());
-            let is_added_to_open = named.is_none() && *writer.value == true;
-            match self.reads(reader, writer, memory) {
+            let is_added_to_open = written.all("properties").all(|it| it.get(name).is_none())
+                && written.all("additionalProperties").all(|it| *it.value == true);
+            let verdict = written.in_some_part(&["properties", "additionalProperties"], |part| {
+                if let Some(named) = part.get("properties").and_then(|it| it.get(name)) {
+                    return self.reads(reader, named, memory);
+                }
+                for (pattern, writer) in part.get("patternProperties").into_iter().flat_map(Node::members) {
+                    if may_match(pattern, name) { self.reads(reader, writer, memory) } else { memory.step() }?;
+                }
+                self.reads(reader, additional(part), memory)
+            });
+            match verdict {
                 Err(_) if is_added_to_open && self.is_lenient => {}
                 Err(_) if is_added_to_open => {
                     let reason = "it is added to an open object, so older values may have it with any type. Set \
@@ -171,24 +185,26 @@ impl Rules {
         written: &Written<'_>,
         memory: &mut Comparison,
     ) -> Result<(), Misfit> {
-        for keyword in ["properties", "patternProperties"] {
-            for (name, writer) in written.all(keyword).flat_map(Node::members) {
-                memory.step()?;
-                if part.value[keyword].get(name).is_none() {
-                    self.reads(own, writer, memory).map_err(|it| it.within(name))?;
+        written.in_some_part(&["additionalProperties"], |other| {
+            for keyword in ["properties", "patternProperties"] {
+                for (name, writer) in other.get(keyword).into_iter().flat_map(Node::members) {
+                    memory.step()?;
+                    if part.value[keyword].get(name).is_none() {
+                        self.reads(own, writer, memory).map_err(|it| it.within(name))?;
+                    }
                 }
             }
-        }
-        let others = self.reads(own, written.additional(), memory);
-        others.map_err(|_| Misfit::new("`additionalProperties` is new or narrower"))
+            let others = self.reads(own, additional(other), memory);
+            others.map_err(|_| Misfit::new("`additionalProperties` is new or narrower"))
+        })
     }
 
     fn items_follow(self, part: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
-        let writer = written.parts.iter().find(|it| it.get("items").or(it.get("prefixItems")).is_some());
-        let writer = writer.copied().unwrap_or(written.parts[0]);
         let count = |it: Node<'_>| tuple_of(it).map_or(0, Vec::len);
-        (0..=count(part).max(count(writer)))
-            .try_for_each(|at| self.reads(item_at(part, at), item_at(writer, at), memory))
+        written.in_some_part(&["items", "prefixItems"], |writer| {
+            let mut positions = 0..=count(part).max(count(writer));
+            positions.try_for_each(|at| self.reads(item_at(part, at), item_at(writer, at), memory))
+        })
     }
 
     fn some_branch_follows(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
@@ -208,12 +224,16 @@ impl Rules {
 
     /// Whether two values are equal, and their references mean equal things.
     fn are_same(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
+        let compare = |memory: &mut _| self.have_same_content(own, other, memory).then_some(());
+        memory.deeper(|memory| compare(memory).ok_or_else(|| Misfit::new("it is changed"))).is_ok()
+    }
+
+    fn have_same_content(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
         let targets_agree = match (own.target(), other.target()) {
             (Some(own), Some(other)) => self.reads(own, other, memory).and(self.reads(other, own, memory)).is_ok(),
             (own, other) => own.is_none() && other.is_none(),
         };
-        memory.step().is_ok()
-            && targets_agree
+        targets_agree
             && match (own.value, other.value) {
                 (Value::Object(one), Value::Object(two)) if one.keys().eq(two.keys()) => {
                     own.members().zip(other.members()).all(|(own, other)| self.are_same(own.1, other.1, memory))
@@ -224,6 +244,19 @@ impl Rules {
                 (one, two) => one == two,
             }
     }
+}
+
+/// The schema of the properties that an object does not name.
+fn additional(object: Node<'_>) -> Node<'_> {
+    object.get("additionalProperties").unwrap_or(object.within(&ANYTHING))
+}
+
+/// `false` only if the name lacks the fixed start of a pattern such as `^x-`.
+fn may_match(pattern: &str, name: &str) -> bool {
+    let Some(rest) = pattern.strip_prefix('^').filter(|it| !it.contains('|')) else { return true };
+    let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && !matches!(it, '-' | '_')).unwrap_or(rest.len());
+    let is_last_optional = rest[end..].starts_with(['*', '?', '{']);
+    name.starts_with(&rest[..end.saturating_sub(is_last_optional.into())])
 }
 
 /// The types of the values that a keyword can refuse.

@@ -16,6 +16,8 @@ use crate::misfit::{InvalidSchema, Misfit};
 const APPLIED_MAX: usize = 100_000;
 /// The keywords with subschemas for the value itself, not for its parts.
 const IN_PLACE: [&str; 7] = ["allOf", "anyOf", "oneOf", "not", "if", "then", "else"];
+/// The same, with one subschema for each name of a property.
+const DEPENDENT: [&str; 2] = ["dependencies", "dependentSchemas"];
 
 /// The first one is the schema itself.
 #[derive(Clone, Debug)]
@@ -29,6 +31,13 @@ struct Document {
     named: BTreeMap<String, String>,
 }
 
+/// The subschemas that apply to one value: how many there are, and their longest chain.
+#[derive(Clone, Copy)]
+struct Applied {
+    count: usize,
+    height: usize,
+}
+
 /// A schema within a document.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Node<'a> {
@@ -38,7 +47,8 @@ pub(super) struct Node<'a> {
 }
 
 impl Documents {
-    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+    /// Also returns the longest chain of subschemas that apply to one value.
+    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, usize), InvalidSchema> {
         let parse = |Import { name, text }| {
             let (value, mut named) = (serde_json::from_str(text).map_err(Misfit::no_json)?, BTreeMap::new());
             find_names(&value, &mut Vec::new(), &mut named)?;
@@ -50,7 +60,7 @@ impl Documents {
         for document in documents.0.iter() {
             Node { documents: &documents, document, value: &document.value }.check_all_applied(&mut counts)?;
         }
-        Ok(documents)
+        Ok((documents, counts.values().map(|it| it.height).max().unwrap_or(1)))
     }
 
     pub(super) fn root(&self) -> Node<'_> {
@@ -124,27 +134,36 @@ impl<'a> Node<'a> {
     }
 
     /// Refuses a schema whose check of one value would not end, or would take too long.
-    fn check_all_applied(self, counts: &mut BTreeMap<usize, usize>) -> Result<(), InvalidSchema> {
-        if self.applied_count(0, counts).is_none_or(|count| count > APPLIED_MAX) {
+    fn check_all_applied(self, counts: &mut BTreeMap<usize, Applied>) -> Result<(), InvalidSchema> {
+        if self.measure(0, counts).is_none() {
             return Err(InvalidSchema::new("a `$ref` leads back to itself, or through too many other schemas"));
         }
         let items = self.value.as_array().into_iter().flatten().map(|item| self.within(item));
         self.members().map(|(_, node)| node).chain(items).try_for_each(|node| node.check_all_applied(counts))
     }
 
-    fn applied_count(self, depth: usize, counts: &mut BTreeMap<usize, usize>) -> Option<usize> {
-        let applied = IN_PLACE.iter().filter_map(|keyword| self.get(keyword)).flat_map(Self::each);
-        let mut applied = self.target().into_iter().chain(applied).peekable();
-        if applied.peek().is_none() {
-            return Some(1);
+    /// The subschemas for the value itself.
+    pub(super) fn in_place(self) -> impl Iterator<Item = Self> {
+        let listed = IN_PLACE.iter().filter_map(move |keyword| self.get(keyword)).flat_map(Self::each);
+        let dependent = DEPENDENT.iter().filter_map(move |keyword| self.get(keyword)).flat_map(Self::members);
+        self.target().into_iter().chain(listed).chain(dependent.map(|(_, node)| node))
+    }
+
+    /// `None` if it exceeds a limit.
+    fn measure(self, depth: usize, counts: &mut BTreeMap<usize, Applied>) -> Option<Applied> {
+        if let Some(known) = counts.get(&self.address()) {
+            return Some(*known);
         }
-        if let Some(count) = counts.get(&self.address()) {
-            return Some(*count);
+        let mut own = Applied { count: 1, height: 1 };
+        for node in self.in_place() {
+            let inner = node.measure(Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?, counts)?;
+            own = Applied { count: own.count + inner.count, height: own.height.max(inner.height + 1) };
+            if own.count > APPLIED_MAX || own.height > DEPTH_MAX {
+                return None;
+            }
         }
-        let deeper = Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?;
-        let count = applied.try_fold(1_usize, |sum, it| sum.checked_add(it.applied_count(deeper, counts)?))?;
-        counts.insert(self.address(), count);
-        Some(count)
+        counts.extend((own.count > 1).then(|| (self.address(), own)));
+        Some(own)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Writes a row for a JSON Schema. Only the fields of CSV change: the schema gives them their types.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::JsonSchema;
@@ -41,6 +43,9 @@ impl<'a> Place<'a> {
             place.types = place.types.or(Types::of(&parts).and(chosen.types));
             place.nodes.extend(parts.into_iter().chain(chosen.nodes));
         }
+        // Otherwise two branches with the same `$ref` would double the nodes at each level of a row.
+        let mut seen = BTreeSet::new();
+        place.nodes.retain(|node| seen.insert(node.address()));
         if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
     }
 

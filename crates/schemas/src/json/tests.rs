@@ -59,6 +59,8 @@ fn a_wider_schema_reads_a_narrower_one_and_not_the_reverse() {
         ("'$ref':'#/$defs/a','$defs':{'a':{'type':'number'}}", "'type':'integer'", "`number`"),
         (&list("number"), &list("integer"), "`number`"),
         ("", "'pattern':'a'", "`pattern`"),
+        ("'allOf':[{'items':{}}]", "'allOf':[{'items':{}},{'items':{'type':'null'}}]", "not allowed"),
+        ("'properties':{'a':{}}", "'properties':{'a':{}},'allOf':[{'properties':{'a':{'const':1}}}]", "`const`"),
     ] {
         let [wide, narrow] = [wider, narrower].map(|members| schema(Json, &format!("{{{members}}}")));
         table.verdict(wider, wide.reads(&narrow, false).unwrap(), FITS);
@@ -229,10 +231,22 @@ fn definitions_that_each_name_the_next_twice_are_checked_and_compared() {
 fn a_long_chain_of_properties_is_too_complex_to_compare() {
     bounded(|| {
         let deep = nested("{'contains':", "@", "}", 90);
-        for (count, link) in [(3000, "{'properties':{'a':@}}"), (130, &deep)] {
+        for (count, link) in [(3000, "{'properties':{'a':@}}"), (20, &deep)] {
             let long = chain(count, link, AS_PROPERTY).unwrap();
             assert_eq!(check(&long, b"{}"), Ok(()));
             Table::default().verdict(count, long.reads(&long, false), "too complex");
+        }
+    });
+}
+
+#[test]
+fn a_chain_of_deep_definitions_fits_the_stack() {
+    bounded(|| {
+        let start = format!("{LATEST_DRAFT},'unevaluatedProperties':false,'allOf':[@]");
+        let closed = "{'unevaluatedProperties':false,'allOf':[{'additionalProperties':";
+        for link in [nested("{'unevaluatedProperties':", "@", "}", 90), nested(closed, "@", "}]}", 3)] {
+            let long = chain(20, &link, &start).unwrap();
+            drop(encode(&long, &nested("{'a':", "1", "}", 99), JSON));
         }
     });
 }
@@ -242,17 +256,24 @@ fn a_deep_value_of_a_schema_with_a_chain_at_each_level_fits_the_stack() {
     bounded(|| {
         let links = joined(45, ",", |at| format!("'{at}':{{'anyOf':[{{'$ref':'#/$defs/{}'}}]}}", at + 1));
         let text = format!("{{'$ref':'#/$defs/0','$defs':{{{links},'45':{{'type':'array','items':{{'$ref':'#'}}}}}}}}");
-        assert!(encode(&schema(Json, &text), &nested("[", "1", "]", 99), CSV).is_err());
+        let (mut table, chained) = (Table::default(), schema(Json, &text));
+        for (depth, innermost, wanted) in [(11, "", FITS), (2, "1", "anyOf"), (10, "1", "not fit"), (99, "", "10 deep")]
+        {
+            table.verdict(depth, encode(&chained, &nested("[", innermost, "]", depth), CSV), wanted);
+        }
     });
 }
 
 #[test]
 fn a_deep_value_of_a_schema_that_doubles_at_each_level_is_judged() {
     bounded(|| {
-        for (word, innermost) in [("allOf", ""), ("anyOf", "1")] {
+        for word in ["allOf", "anyOf"] {
             let branch = "{'type':'array','items':{'$ref':'#'}}";
             let doubling = schema(Json, &format!("{{'{word}':[{branch},{branch}]}}"));
-            drop(check(&doubling, nested("[", innermost, "]", 60).as_bytes()));
+            assert_eq!(
+                ["", "1"].map(|it| check(&doubling, nested("[", it, "]", 60).as_bytes()).is_ok()),
+                [true, false]
+            );
         }
     });
 }
@@ -262,7 +283,7 @@ fn the_columns_of_a_schema_that_doubles_at_each_level_get_their_types() {
     bounded(|| {
         let branch = "{'properties':{'a':{'$ref':'#'}}}";
         let doubling = schema(Json, &format!("{{'anyOf':[{branch},{branch}]}}"));
-        assert!(encode(&doubling, &nested("{'a':", "1", "}", 17), CSV).is_ok());
+        assert!(encode(&doubling, &nested("{'a':", "1", "}", 60), CSV).is_ok());
     });
 }
 

@@ -9,6 +9,7 @@ use prost_reflect::FileDescriptor;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
+use super::guard;
 use crate::bundle::Import;
 use crate::misfit::InvalidSchema;
 
@@ -40,7 +41,8 @@ pub(super) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Compiled, In
     compiler.open_file(OWN_NAME).map_err(|error| {
         let hint = if error.is_file_not_found() { ": register it, and name it as a reference" } else { "" };
         // The debug form has the line and the column.
-        InvalidSchema::new(format!("{error:?}{hint}").replacen(&format!("{OWN_NAME}:"), "line ", 1))
+        let reason = if error.file().is_some() { format!("{error:?}{hint}") } else { format!("{error}{hint}") };
+        InvalidSchema::new(reason.replacen(&format!("{OWN_NAME}:"), "line ", 1))
     })?;
     let encoded = EncodedSet::decode(&*compiler.encode_file_descriptor_set()).ok().and_then(|mut set| set.files.pop());
     let compiled = compiler.descriptor_pool().get_file_by_name(OWN_NAME).zip(encoded);
@@ -61,10 +63,16 @@ impl FileResolver for Files {
         let Some(text) = self.0.get(name) else {
             return File::from_source(name, &built_in(name).ok_or_else(|| Error::file_not_found(name))?);
         };
-        let Some(mut descriptor) = descriptor_in(text) else { return File::from_source(name, text) };
-        // Of two names in the bytes, the last one counts.
-        prost::encoding::string::encode(1, &name.to_owned(), &mut descriptor);
-        File::decode_file_descriptor_proto(&*descriptor).map_err(Error::new)
+        let file = match descriptor_in(text) {
+            Some(mut descriptor) => {
+                // Of two names in the bytes, the last one counts.
+                prost::encoding::string::encode(1, &name.to_owned(), &mut descriptor);
+                File::decode_file_descriptor_proto(&*descriptor).map_err(Error::new)?
+            }
+            None => File::from_source(name, text)?,
+        };
+        guard::check_file(file.file_descriptor_proto()).map_err(Error::new)?;
+        Ok(file)
     }
 }
 

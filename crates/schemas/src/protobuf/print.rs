@@ -111,7 +111,13 @@ impl Printer {
                 None => self.own_field(self.label(field.field_descriptor_proto()), &field),
             }
         }
-        nested.iter().for_each(|it| self.declared(it));
+        for (position, inner) in nested.iter().enumerate() {
+            // Sorted fields no longer show which maps and groups stand before it.
+            if self.order == Order::Sorted && !self.inline.contains(inner.full_name()) {
+                self.line(&format!("// {position}"));
+            }
+            self.declared(inner);
+        }
         message.child_enums().for_each(|it| self.enumeration(&it));
         message.child_extensions().for_each(|it| self.extension(&it));
         message.extension_ranges().for_each(|it| self.range("extensions", it.start.into(), i64::from(it.end) - 1));

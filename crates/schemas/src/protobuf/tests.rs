@@ -101,14 +101,18 @@ fn only_normalizing_ignores_the_order_of_fields_and_that_of_messages_always_coun
 #[test]
 fn an_invalid_file_is_refused_and_an_import_is_never_read_from_a_disk() {
     let on_disk = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
+    let field = [&counted(1, b"a")[..], b"\x18\x01\x20\x01\x28\x0c", &counted(7, br"\777")].concat();
+    let wrong_default = counted(4, &[counted(1, b"M"), counted(2, &field)].concat());
     let mut table = Table::default();
     for (text, wanted) in [
         (file("\nmessage M { Gone a = 1; }"), "line 2"),
         (file("import 'Cargo.toml';"), "name it as a reference"),
-        (file(&format!("import '{}';", on_disk.display())), "import"),
+        (file(&format!("import '{}';", on_disk.display())), "line 1"),
+        (STANDARD.encode(wrong_default), "above 255"),
         (file("import 'default';"), "cycle"),
         ("edition = '2023';".to_owned(), "edition"),
-        (STANDARD.encode(counted(12, b"editions")), "editions"),
+        (STANDARD.encode(counted(12, b"editions")), "not `editions`"),
+        (file("message M { message E { option map_entry = true; } repeated E m = 1; }"), "the key or the value"),
     ] {
         table.verdict(&text, compile(Protobuf, &text, &[]), wanted);
     }

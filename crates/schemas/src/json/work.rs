@@ -1,0 +1,63 @@
+//! Bounds what a value may cost. `jsonschema` has no such limits.
+
+use serde_json::Value;
+
+use super::documents::Node;
+use crate::input::Items;
+use crate::limits::DEPTH_MAX;
+use crate::misfit::Misfit;
+
+/// The most subschemas that a check may be within at once. Each takes some of the stack.
+const OPEN_SCHEMAS_MAX: usize = 1000;
+/// The same for the search for the faulty field, which takes more, and the most subschemas that it may visit.
+const SEARCH_DEPTH_MAX: usize = 300;
+const SEARCH_STEPS_MAX: usize = 100_000;
+
+/// The deepest value for a schema in which so many subschemas for one value name each other in a row.
+pub(super) fn depth_max(chain_length: usize) -> usize {
+    (OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX)
+}
+
+pub(super) fn check_size(value: &Value, depth: usize, depth_max: usize, items: &mut Items) -> Result<(), Misfit> {
+    items.count(depth)?;
+    let mut check = |inner| check_size(inner, depth + 1, depth_max, items);
+    match value {
+        _ if depth > depth_max => Err(Misfit::new(format_args!("this schema takes values up to {depth_max} deep"))),
+        Value::Array(all) => all.iter().try_for_each(&mut check),
+        Value::Object(members) => members.values().try_for_each(&mut check),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the faulty field can be found at a small cost. That search gathers the faults of all branches of an
+/// `anyOf`, so its work can double at each level of a value.
+pub(super) fn is_searchable(schema: Node<'_>, value: &Value) -> bool {
+    visit(schema, value, 0, &mut 0)
+}
+
+/// Visits at least what the search would.
+fn visit(schema: Node<'_>, value: &Value, depth: usize, steps: &mut usize) -> bool {
+    *steps += 1;
+    let is_unknown = ["$dynamicRef", "$recursiveRef"].iter().any(|it| schema.get(it).is_some())
+        || schema.get("$ref").is_some() && schema.target().is_none();
+    if *steps > SEARCH_STEPS_MAX || depth > SEARCH_DEPTH_MAX || is_unknown {
+        return false;
+    }
+    let all = |keywords: &'static [&str]| keywords.iter().filter_map(move |keyword| schema.get(keyword));
+    let mut fits = |schema, value| visit(schema, value, depth + 1, steps);
+    schema.in_place().all(|it| fits(it, value))
+        && match value {
+            Value::Object(members) => members.iter().all(|(name, inner)| {
+                let named = schema.get("properties").and_then(|it| it.get(name));
+                let patterned = all(&["patternProperties"]).flat_map(Node::members).map(|(_, it)| it);
+                let others = all(&["additionalProperties", "unevaluatedProperties"]).filter(|_| named.is_none());
+                named.into_iter().chain(patterned).chain(others).all(|it| fits(it, inner))
+            }),
+            Value::Array(items) => items.iter().enumerate().all(|(index, inner)| {
+                let lists = all(&["items", "prefixItems", "additionalItems", "unevaluatedItems", "contains"]);
+                let mut own = lists.filter_map(|it| it.each().nth(if it.value.is_array() { index } else { 0 }));
+                own.all(|it| fits(it, inner))
+            }),
+            _ => true,
+        }
+}

@@ -19,7 +19,7 @@ pub(crate) use address::Address;
 pub(crate) use batch_support::BatchSupport;
 pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
-    OperationsClient, ProducersClient, QueuesClient, Service, TransactionsClient,
+    OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, TransactionsClient,
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;

@@ -20,7 +20,8 @@
 //! Without a choice of partition, a message goes to partition 0, even if it has a key. [`Outgoing::by_key`]
 //! distributes messages by their keys. To share streams with other programs, and to continue where the last one
 //! stopped, see [`Consumer`]. To write to several partitions at once, see [`TransactionalProducer`]. To
-//! share single messages, with retries and dead letters, see [`Client::queue`].
+//! share single messages, with retries and dead letters, see [`Client::queue`]. To make a stream refuse messages that
+//! do not fit a schema, see [`Client::register_schema`] and [`Client::alter_stream_checks`].
 //!
 //! # What the client does for you
 //! * **Routing.** Subscriptions, metadata requests about a partition and publishes go to the partition's leader.
@@ -64,6 +65,7 @@ mod publish;
 mod queues;
 mod replicas;
 mod retry;
+mod schemas;
 mod spans;
 mod streams;
 mod subscribe;
@@ -91,7 +93,8 @@ pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
     AbortCause, CallError, ChangeStreamError, ConnectError, ConsumerError, CreateStreamError, CursorError,
     ElectLeaderError, ExplainError, MoveReplicasError, PartitionInfoError, PartitionName, PreferLeaderError,
-    PublishError, QueueError, Reason, RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
+    PublishError, QueueError, Reason, RemoveMemberError, RouteError, SchemaError, SubscribeError, TransactionError,
+    TrimError,
 };
 pub use groups::{GroupInfo, GroupMemberInfo};
 pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
@@ -103,8 +106,10 @@ pub use liftbridge_auth::{
 };
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
-    AckPolicy, AppliedSetting, Compression, Header, Offset, PartitionId, ProducerEpoch, ProducerId, QueueSettings,
-    QueueStart, Sequence, SettingOverrides, StreamCompression, StreamSetting, SyncPolicy, Timestamp, group_of_cursor,
+    AckPolicy, AppliedSetting, Compression, Header, Offset, PartSettings, PartitionId, ProducerEpoch, ProducerId,
+    QueueSettings, QueueStart, RegisteredSchema, SchemaCheck, SchemaDefinition, SchemaName, SchemaReference,
+    SchemaSettings, SchemaType, Sequence, SettingOverrides, StreamCompression, StreamSetting, SubjectVersion,
+    SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
@@ -118,6 +123,7 @@ pub use queues::{
     QueuePartitionInfo, QueueSeek, Replayed, Settled,
 };
 pub use replicas::{ReplicaChange, ReplicaMove};
+pub use schemas::{CheckChanges, NewSchema, RegisteredVersion, SubjectChanges, SubjectInfo, SubjectSettings};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
 pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};
 pub use tonic::Code;

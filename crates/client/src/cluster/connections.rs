@@ -42,6 +42,8 @@ pub(crate) type ProducersClient = producers_client::ProducersClient<Transport>;
 pub(crate) type TransactionsClient = transactions_client::TransactionsClient<Transport>;
 /// The same for the service of queues.
 pub(crate) type QueuesClient = liftbridge_proto::v1::queues_client::QueuesClient<Transport>;
+/// The same for the service of schemas.
+pub(crate) type SchemasClient = liftbridge_proto::v1::schemas_client::SchemasClient<Transport>;
 /// The same for the service of rules, roles, users and quotas.
 pub(crate) type AccessClient = access_client::AccessClient<Transport>;
 /// The same for the service of logins.
@@ -76,6 +78,7 @@ services!(
     ProducersClient,
     TransactionsClient,
     QueuesClient,
+    SchemasClient,
     AccessClient,
     AuthClient,
     OperationsClient,

@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use liftbridge_types::{Offset, PartitionId, Timestamp};
+use liftbridge_types::{Offset, PartitionId, SchemaName, Timestamp};
+
+/// The header in which Confluent's serializers can name the schema of the value.
+const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
 
 /// A stored message.
 ///
@@ -29,4 +32,14 @@ pub struct ReceivedMessage {
     pub subject: String,
     /// The subject on which its publisher wants replies; empty if there is none.
     pub reply_subject: String,
+}
+
+impl ReceivedMessage {
+    /// The id of the schema that its value names, for [`Client::schema`](crate::Client::schema). It stands in the
+    /// header `__value_schema_id`, or else in the first five bytes. `None` also if that header has a guid.
+    ///
+    /// In a stream without a check, any value that begins with a zero byte seems to have an id.
+    pub fn schema_id(&self) -> Option<i32> {
+        SchemaName::id_in(self.headers.get(VALUE_SCHEMA_HEADER).unwrap_or(&self.value))
+    }
 }

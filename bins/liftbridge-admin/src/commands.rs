@@ -26,6 +26,7 @@ mod quotas;
 mod replica_moves;
 mod restore;
 mod roles;
+mod schemas;
 mod servers;
 mod streams;
 mod subscribe;
@@ -74,6 +75,9 @@ pub(crate) enum Command {
     /// Give each message to one worker, with retries and dead letters.
     #[command(subcommand)]
     Queues(queues::QueuesCommand),
+    /// Register and look at the schemas that streams check their messages against.
+    #[command(subcommand)]
+    Schemas(schemas::SchemasCommand),
     /// Show, set and delete positions that the cluster remembers.
     #[command(subcommand)]
     Cursors(cursors::CursorsCommand),
@@ -143,6 +147,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Queues(command) => queues::run(command, &connection.connect().await?, &mut output).await,
+        Command::Schemas(command) => schemas::run(&command, &connection, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,
         Command::Archive(command) => archive::run(&command, &connection.connect().await?, &mut output).await,

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use liftbridge_client::{
     CallError, ChangeStreamError, Code, ConnectError, CreateStreamError, CursorError, ElectLeaderError, ExplainError,
     MoveReplicasError, Offset, PartitionInfoError, PartitionName, PreferLeaderError, PublishError, QueueError, Reason,
-    RemoveMemberError, RouteError, SubscribeError, TransactionError, TrimError,
+    RemoveMemberError, RouteError, SchemaError, SubscribeError, TransactionError, TrimError,
 };
 use liftbridge_log_tools::ToolError;
 use thiserror::Error;
@@ -122,6 +122,16 @@ pub(crate) enum Failure {
     Call(#[from] CallError),
     #[error(transparent)]
     Queue(QueueError),
+    #[error(transparent)]
+    Schema(SchemaError),
+    #[error(transparent)]
+    OtherRegistry(#[from] liftbridge_registry_client::RegistryFailure),
+    #[error("the schema is not compatible with subject `{subject}`")]
+    Incompatible { subject: String },
+    #[error("cannot encode for stream `{stream}`: {reason}")]
+    NotEncoded { stream: String, reason: String },
+    #[error("cannot copy {version}: {cause}")]
+    NotCopied { version: String, cause: Box<Self> },
     #[error("the command cannot be run, so no further message is taken: {reason}")]
     NotRun { reason: String },
     #[error("there is no stream `{name}`")]
@@ -181,6 +191,12 @@ pub(crate) enum Failure {
 impl From<QueueError> for Failure {
     fn from(error: QueueError) -> Self {
         if let QueueError::Call(call) = error { Self::Call(call) } else { Self::Queue(error) }
+    }
+}
+
+impl From<SchemaError> for Failure {
+    fn from(error: SchemaError) -> Self {
+        if let SchemaError::Call(call) = error { Self::Call(call) } else { Self::Schema(error) }
     }
 }
 
@@ -290,6 +306,7 @@ impl Failure {
             Self::Trim(TrimError::Refused { .. }) => {
                 Some("`liftbridge-admin streams describe` shows the high watermark")
             }
+            Self::Incompatible { .. } => Some("`liftbridge-admin schemas config` shows and changes its level"),
             Self::NoActivity => Some("set `activity.stream.enabled: true` on its servers"),
             Self::PausedTimes { .. } => Some("without --dry-run it is woken"),
             Self::NoLeader { partition: _ } => Some("`liftbridge-admin partitions explain` tells why"),

@@ -12,6 +12,7 @@ mod connection;
 mod credentials;
 mod failure;
 mod isolation;
+mod known_schemas;
 mod message_columns;
 mod message_view;
 mod output;

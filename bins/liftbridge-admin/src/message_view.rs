@@ -7,7 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_client::{ReceivedMessage, Timestamp};
 use liftbridge_commitlog::Record;
+use liftbridge_schemas::Decoded;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::message_columns::MessageColumns;
 use crate::output::printable;
@@ -25,6 +27,11 @@ pub(crate) struct MessageView<'a> {
     pub(crate) key: KeyView<'a>,
     #[serde(flatten)]
     pub(crate) value: ValueView<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema_id: Option<i32>,
+    /// Why the value is not shown as JSON, although that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) decode_error: Option<String>,
     pub(crate) headers: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) headers_base64: BTreeMap<&'a str, String>,
@@ -46,6 +53,7 @@ pub(crate) enum KeyView<'a> {
 pub(crate) enum ValueView<'a> {
     Value(&'a str),
     ValueBase64(String),
+    Json(Box<RawValue>),
 }
 
 impl<'a> KeyView<'a> {
@@ -78,6 +86,8 @@ impl<'a> MessageView<'a> {
                 Ok(text) => ValueView::Value(text),
                 Err(_) => ValueView::ValueBase64(STANDARD.encode(value)),
             },
+            schema_id: None,
+            decode_error: None,
             headers: BTreeMap::new(),
             headers_base64: BTreeMap::new(),
             subject: "",
@@ -123,6 +133,15 @@ impl<'a> MessageView<'a> {
         view
     }
 
+    /// Shows JSON instead of the value's bytes, or says why there is none.
+    pub(crate) fn decode(&mut self, decoded: Result<Decoded, String>) {
+        let schema_id = decoded.as_ref().ok().map(|it| it.schema_id);
+        match decoded.and_then(|it| RawValue::from_string(it.json).map_err(|error| error.to_string())) {
+            Ok(json) => (self.schema_id, self.value) = (schema_id, ValueView::Json(json)),
+            Err(reason) => self.decode_error = Some(reason),
+        }
+    }
+
     /// The names of the columns of [`Self::text`].
     pub(crate) fn header_row(&self, columns: &mut MessageColumns) -> String {
         let partition = self.partition.map(|_| columns.partition.fill("PARTITION".to_owned()) + "  ");
@@ -140,10 +159,12 @@ impl<'a> MessageView<'a> {
         let value = match &self.value {
             ValueView::Value(text) => printable(text),
             ValueView::ValueBase64(text) => format!("base64:{text}"),
+            ValueView::Json(json) => printable(json.get()),
         };
         let plain = self.headers.iter().map(|(name, value)| format!("  {}={}", printable(name), printable(value)));
         let encoded = self.headers_base64.iter().map(|(name, value)| format!("  {}=base64:{value}", printable(name)));
-        let headers: String = plain.chain(encoded).collect();
+        let undecoded = self.decode_error.iter().map(|reason| format!("  decode_error: {}", printable(reason)));
+        let headers: String = plain.chain(encoded).chain(undecoded).collect();
         format!("{partition}{offset}  {}  {key}  {value}{headers}", self.timestamp)
     }
 }

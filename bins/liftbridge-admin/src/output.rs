@@ -117,6 +117,11 @@ impl serde_json::ser::Formatter for PrintableJson {
         let escape = |character, text: &mut String| text.push_str(&format!("\\u{:04x}", u32::from(character)));
         writer.write_all(escape_unprintable(fragment, escape).as_bytes())
     }
+
+    /// In valid JSON, tabs and line ends stand only between tokens, and other such characters only in strings.
+    fn write_raw_fragment<W: Write + ?Sized>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
+        self.write_string_fragment(writer, &fragment.replace(['\t', '\r', '\n'], " "))
+    }
 }
 
 /// Writes a line to standard error. It takes the arguments of `format!`.

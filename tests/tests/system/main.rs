@@ -24,6 +24,7 @@ mod queues;
 mod reading_batches;
 mod release_fixture;
 mod rust_client;
+mod schemas;
 mod times;
 mod transactions;
 mod weather;

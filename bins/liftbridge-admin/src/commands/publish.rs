@@ -4,6 +4,7 @@
 mod csv_arguments;
 pub(crate) mod delivery;
 mod input;
+mod schema_encoding;
 mod transaction;
 mod unacknowledged;
 
@@ -21,7 +22,8 @@ use crate::arguments::ConnectionArguments;
 use crate::commands::partitions;
 use crate::commands::publish::csv_arguments::CsvArguments;
 use crate::commands::publish::delivery::Delivery;
-use crate::commands::publish::input::Input;
+use crate::commands::publish::input::{Input, Source};
+use crate::commands::publish::schema_encoding::{SchemaArguments, SchemaEncoding};
 use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
 use crate::output::{Output, note};
@@ -50,6 +52,8 @@ pub(crate) struct PublishArguments {
     file: Option<PathBuf>,
     #[command(flatten)]
     csv: CsvArguments,
+    #[command(flatten)]
+    schema: SchemaArguments,
     /// Encoding of a file that is neither UTF-8 nor marked as UTF-16, as in windows-1252. Messages are published in
     /// UTF-8.
     #[arg(long, alias = "charset", conflicts_with = "message", value_parser = input::encoding, value_name = "NAME")]
@@ -102,9 +106,10 @@ pub(crate) async fn run(
     connection: &ConnectionArguments,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut input = Input::open(&arguments)?;
+    let source = Source::open(&arguments)?;
     let unacknowledged = Unacknowledged::begin(arguments.unacknowledged.clone(), arguments.file.as_deref())?;
     let client = connect(connection.builder()?.compression(arguments.compression), connection.timeout).await?;
+    let mut input = Input::read(source, &arguments, SchemaEncoding::of(&arguments, &client).await?)?;
     if arguments.transaction {
         return transaction::run(&arguments, &mut input, &client, output).await;
     }

@@ -1,6 +1,7 @@
 //! `streams`: commands for streams and their settings.
 
 mod change;
+mod checks;
 mod create;
 mod describe;
 mod list;

@@ -1,6 +1,7 @@
 //! `subscribe`: prints the messages of one partition or of all, in one of three formats. `message_view` formats a
 //! message, and `partition_read` continues after damaged messages.
 
+mod decoding;
 mod partition_read;
 
 use std::task::Poll;
@@ -12,6 +13,7 @@ use liftbridge_client::{
     Subscribe, SubscribeError, Subscription,
 };
 
+use self::decoding::Decoding;
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions::of_stream;
 use crate::commands::transactions::oldest_open_in;
@@ -61,6 +63,10 @@ pub(crate) struct SubscribeArguments {
     /// Write nothing but each value and a line feed.
     #[arg(long)]
     values: bool,
+    /// Show each value as JSON, by its schema. With --values, `publish --encode` takes the output. A value that cannot
+    /// be decoded is shown as it is, with the reason.
+    #[arg(long)]
+    decode: bool,
 }
 
 pub(crate) async fn run(
@@ -77,6 +83,9 @@ pub(crate) async fn run(
         None => of_stream(&client, &arguments.stream).await?,
     };
     let mut writer = Writer::new(&arguments, output, partitions.len() > 1);
+    if arguments.decode {
+        writer.decoding = Some(Decoding::begin(&client, &arguments.stream).await?);
+    }
     let mut added = client.added_partitions(&arguments.stream, partitions.len());
     let reads = partitions.into_iter().map(|partition| partition_read::messages(&arguments, &client, partition, None));
     if arguments.follow {
@@ -108,6 +117,7 @@ async fn why_unread(client: &Client, stream: &str, partition: PartitionId) -> Op
 struct Writer<'a> {
     arguments: &'a SubscribeArguments,
     output: &'a mut Output,
+    decoding: Option<Decoding>,
     columns: MessageColumns,
     has_header_row: bool,
     /// The number of messages that are still to be written.
@@ -124,6 +134,7 @@ impl<'a> Writer<'a> {
         Self {
             arguments,
             output,
+            decoding: None,
             columns: MessageColumns::default(),
             has_header_row: false,
             left,
@@ -145,7 +156,7 @@ impl<'a> Writer<'a> {
             self.make_room(&chunk);
             for message in chunk {
                 match message {
-                    Ok(message) if self.left > 0 => self.write(&message)?,
+                    Ok(message) if self.left > 0 => self.write(&message).await?,
                     Ok(_) => break,
                     Err(failure) => {
                         self.pass_over(failure)?;
@@ -172,11 +183,23 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn write(&mut self, message: &ReceivedMessage) -> Result<(), Failure> {
+    async fn write(&mut self, message: &ReceivedMessage) -> Result<(), Failure> {
+        let decoded = if let Some(decoding) = &mut self.decoding { decoding.decode(message).await } else { None };
         if self.arguments.values {
+            match decoded {
+                Some(Ok(decoded)) => return self.output.bytes_line(decoded.json.as_bytes()),
+                Some(Err(reason)) => {
+                    let ReceivedMessage { partition, offset, .. } = message;
+                    failure::warn(&format!("partition {partition}, offset {offset} is not decoded: {reason}"));
+                }
+                None => {}
+            }
             return self.output.bytes_line(&message.value);
         }
-        let view = MessageView::received(message);
+        let mut view = MessageView::received(message);
+        if let Some(decoded) = decoded {
+            view.decode(decoded);
+        }
         match self.output.format() {
             Format::Json => self.output.json(&view),
             Format::Table => {

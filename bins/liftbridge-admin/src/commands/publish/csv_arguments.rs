@@ -19,8 +19,8 @@ const FLAGS: OptionNames = OptionNames {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CsvArguments {
-    /// The lines are CSV with a header row, which is not published. Each record is published as it stands. A file
-    /// with a bad record is refused before anything is sent.
+    /// The lines are CSV with a header row, which is not published. Each record is published as it stands, or
+    /// encoded if the stream has a schema check. A file with a bad record is refused before anything is sent.
     #[arg(long, conflicts_with = "message")]
     pub(super) csv: bool,
     /// Publish each CSV record as a JSON object with the names of the columns, as the HTTP API does.
@@ -55,15 +55,35 @@ pub(super) struct CsvArguments {
     /// With `skip`, a bad CSV record is named on standard error, and the others are published.
     #[arg(long, requires = "csv", value_parser = ["refuse", "skip"], value_name = "RULE")]
     bad_rows: Option<String>,
-    /// The decimal sign of numbers in JSON rows. Without it, numbers in a file with semicolons stay text.
-    #[arg(long, requires = "json_rows", value_parser = [".", ","], value_name = "SIGN")]
+    /// The decimal sign of numbers in JSON rows and encoded rows. Without it, numbers in a file with semicolons stay
+    /// text.
+    #[arg(long, requires = "csv", value_parser = [".", ","], value_name = "SIGN")]
     decimal: Option<String>,
-    /// The types in JSON rows: `text` for all columns, or a list such as zip:text,temp:number.
+    /// The types in JSON rows: `text` for all columns, or a list such as zip:text,temp:number. A schema has its own.
     #[arg(long, requires = "json_rows", value_parser = types, value_name = "LIST")]
     types: Option<ColumnTypes>,
 }
 
 impl CsvArguments {
+    /// Whether the input is CSV whose columns a schema can describe.
+    pub(super) fn has_rows(&self) -> bool {
+        self.csv && !self.exported
+    }
+
+    /// Whether a decimal sign is given that only a schema would use.
+    pub(super) fn needs_schema(&self) -> bool {
+        self.decimal.is_some() && !self.json_rows
+    }
+
+    /// The options for rows that are encoded. All fields stay text, so that the schema gives the types.
+    pub(super) fn options_for_schema(&self, charset: Option<Charset>) -> Options {
+        let mut options = self.options(charset);
+        if let Layout::Csv(csv) = &mut options.layout {
+            (csv.default_type, csv.types, csv.keeps_rows) = (ColumnType::Text, Vec::new(), false);
+        }
+        options
+    }
+
     pub(super) fn reading(&self, is_file: bool) -> CsvReading {
         CsvReading { is_file, skips_bad_rows: self.bad_rows.as_deref() == Some("skip"), is_exported: self.exported }
     }

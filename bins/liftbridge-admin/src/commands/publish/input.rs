@@ -11,6 +11,7 @@ use liftbridge_types::{Message, Offset};
 use tokio::sync::mpsc;
 
 use crate::commands::publish::PublishArguments;
+use crate::commands::publish::schema_encoding::SchemaEncoding;
 use crate::failure::{self, Failure};
 use crate::output::{note, printable};
 use crate::values;
@@ -27,37 +28,85 @@ pub(super) struct Input {
     entries: mpsc::Receiver<Result<FileMessage, Failure>>,
 }
 
-impl Input {
-    /// Opens the input that the arguments name. If a file does not exist, the error comes before anything is sent.
+/// An input that is open, and not read yet.
+pub(super) struct Source {
+    bytes: Box<dyn Read + Send>,
+    place: PathBuf,
+    is_file: bool,
+}
+
+impl Source {
+    /// Opens the input that the arguments name. If a file does not exist, the error comes before a server is asked.
     pub(super) fn open(arguments: &PublishArguments) -> Result<Self, Failure> {
-        let (source, place, is_file): (Box<dyn Read + Send>, _, _) = match (&arguments.message, &arguments.file) {
-            (Some(message), _) => return Ok(Self::of_one(message)),
-            (None, Some(path)) if path != Path::new(STANDARD_INPUT) => {
-                let (file, is_regular) = open_file(path)?;
-                (Box::new(file), path.clone(), is_regular)
+        Ok(match &arguments.file {
+            Some(path) if path != Path::new(STANDARD_INPUT) => {
+                let (file, is_file) = open_file(path)?;
+                Self { bytes: Box::new(file), place: path.clone(), is_file }
             }
-            (None, _) => (Box::new(io::stdin()), PathBuf::from("standard input"), false),
-        };
-        if !arguments.csv.csv {
-            let lines = Lines::open(BufReader::new(source), arguments.encoding, is_file);
-            return Self::from_iterator(lines.map_err(|error| refusal(&place, error))?, place);
+            _ => Self { bytes: Box::new(io::stdin()), place: PathBuf::from("standard input"), is_file: false },
+        })
+    }
+}
+
+impl Input {
+    /// Begins to read. With a `schema`, each message is encoded.
+    pub(super) fn read(
+        source: Source,
+        arguments: &PublishArguments,
+        schema: Option<SchemaEncoding>,
+    ) -> Result<Self, Failure> {
+        if let Some(message) = &arguments.message {
+            return Self::of_one(message, schema.as_ref());
         }
-        let (options, reading) = (arguments.csv.options(arguments.encoding), arguments.csv.reading(is_file));
+        if arguments.csv.csv {
+            return Self::of_csv(source, arguments, schema.as_ref());
+        }
+        let Source { bytes, place, is_file } = source;
+        let open = |bytes| {
+            Lines::open(BufReader::new(bytes), arguments.encoding, is_file).map_err(|error| refusal(&place, error))
+        };
+        let lines = open(bytes)?;
+        let Some(schema) = schema else { return Self::from_iterator(lines, place) };
+        // As with CSV, a file with a bad line stores nothing.
+        if is_file {
+            let mut rehearsal = open(Box::new(open_file(&place)?.0))?;
+            rehearsal
+                .try_for_each(|entry| schema.encode_line(entry?).map(drop))
+                .map_err(|error| refusal(&place, error))?;
+        }
+        Self::from_iterator(lines.map(move |entry| schema.encode_line(entry?)), place)
+    }
+
+    fn of_csv(source: Source, arguments: &PublishArguments, schema: Option<&SchemaEncoding>) -> Result<Self, Failure> {
+        let (Source { bytes, place, is_file }, csv) = (source, &arguments.csv);
+        let options = match schema {
+            Some(_) => csv.options_for_schema(arguments.encoding),
+            None if csv.needs_schema() => {
+                return Err(Failure::usage("--decimal needs --json-rows, or a stream with a schema"));
+            }
+            None => csv.options(arguments.encoding),
+        };
+        let (reading, encoder) = (csv.reading(is_file), || schema.map(SchemaEncoding::for_rows));
         // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
         if is_file {
-            let mut rehearsal = CsvFile::new(open_file(&place)?.0, options.clone(), reading, drop);
+            let mut rehearsal = CsvFile::new(open_file(&place)?.0, options.clone(), reading, drop).encoding(encoder());
             rehearsal.try_for_each(|entry| entry.map(drop)).map_err(|error| refusal(&place, error))?;
         }
         let name = place.clone();
-        Self::from_iterator(CsvFile::new(source, options, reading, move |notice| tell(&name, notice)), place)
+        let rows = CsvFile::new(bytes, options, reading, move |notice| tell(&name, notice));
+        Self::from_iterator(rows.encoding(encoder()), place)
     }
 
-    fn of_one(message: &str) -> Self {
+    fn of_one(message: &str, schema: Option<&SchemaEncoding>) -> Result<Self, Failure> {
         let (sender, entries) = mpsc::channel(1);
         let message = Message { key: None, value: message.to_owned().into(), headers: Vec::new() };
+        let mut entry = FileMessage { message, line: None, stored_at: None };
+        if let Some(schema) = schema {
+            entry = schema.encode_line(entry).map_err(|error| refusal(Path::new("the message"), error))?;
+        }
         // The queue has room for one message.
-        let _ = sender.try_send(Ok(FileMessage { message, line: None, stored_at: None }));
-        Self { entries }
+        let _ = sender.try_send(Ok(entry));
+        Ok(Self { entries })
     }
 
     fn from_iterator(

@@ -31,6 +31,11 @@ fn keyed_by(key_column: Option<&str>) -> Vec<&str> {
     key_column.into_iter().flat_map(|name| ["--key-column", name]).collect()
 }
 
+fn opened(flags: &[&str]) -> Result<Input, Failure> {
+    let arguments = arguments(flags);
+    Input::read(Source::open(&arguments)?, &arguments, None)
+}
+
 #[track_caller]
 fn check_csv(text: impl AsRef<[u8]>, key_column: Option<&str>, expected: &[(Option<&str>, &str)]) {
     let records = records(text.as_ref(), &keyed_by(key_column));
@@ -117,8 +122,8 @@ fn a_bad_row_is_refused_in_its_own_line_with_the_flag_that_takes_it() {
 fn a_file_with_a_bad_row_is_refused_before_its_first_row_is_sent() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "id,city\n1,Boston\n7").unwrap();
-    let opened = Input::open(&arguments(&["--csv", "--file", file.path().to_str().unwrap()]));
-    assert!(matches!(opened, Err(Failure::BadInput { .. })));
+    let input = opened(&["--csv", "--file", file.path().to_str().unwrap()]);
+    assert!(matches!(input, Err(Failure::BadInput { .. })));
 }
 
 #[test]
@@ -135,7 +140,7 @@ fn a_publish_waits_for_all_replicas_by_default() {
 
 #[test]
 fn a_file_called_minus_is_standard_input() {
-    let open = |file: &str| Input::open(&arguments(&["--file", file]));
+    let open = |file: &str| opened(&["--file", file]);
     assert!(open("-").is_ok());
     assert!(matches!(open("./-"), Err(Failure::ReadFile { .. })), "a file of that name is reached by its path");
 }

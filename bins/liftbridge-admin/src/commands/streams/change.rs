@@ -4,6 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use liftbridge_client::{Client, PartitionId, Partitions, ReplicaChange, SettingOverrides, StreamSetting};
 use serde::Serialize;
 
+use super::checks::CheckArguments;
 use super::create::SettingArguments;
 use super::name::StreamNameArguments;
 use crate::confirmation::TerminalConfirmationArguments;
@@ -28,6 +29,8 @@ pub(crate) struct AlterArguments {
     /// earlier ones with the same key.
     #[arg(long, value_name = "NUMBER")]
     partitions: Option<u32>,
+    #[command(flatten)]
+    checks: CheckArguments,
 }
 
 #[derive(Debug, clap::Args)]
@@ -77,8 +80,13 @@ struct ChangedView<'a> {
 pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let changes = SettingOverrides::from(arguments.settings);
     let are_changed = changes != SettingOverrides::default() || !arguments.unset.is_empty();
-    if !are_changed && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
+    let checks = arguments.checks.changes();
+    if !are_changed && checks.is_none() && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
         return Err(Failure::Usage("name a setting to change, see `streams alter --help`".to_owned()));
+    }
+    // First, so that a server without schemas changes nothing.
+    if let Some(checks) = checks {
+        client.alter_stream_checks(arguments.name.get(), checks).await?;
     }
     if let Some(factor) = arguments.replication_factor {
         let change = ReplicaChange::ReplicationFactor { stream: arguments.name.get().to_owned(), factor };

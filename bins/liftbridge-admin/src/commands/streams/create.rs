@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use liftbridge_client::{
-    Client, CreateStreamError, NewStream, ReplicationFactor, SettingOverrides, StreamCompression, SyncPolicy,
+    CheckChanges, Client, CreateStreamError, NewStream, ReplicationFactor, SettingOverrides, StreamCompression,
+    SyncPolicy,
 };
 use serde::Serialize;
 
+use super::checks::CheckArguments;
 use super::name::StreamNameArguments;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -33,6 +35,8 @@ pub(crate) struct CreateArguments {
     replication_factor: Option<ReplicationFactor>,
     #[command(flatten)]
     settings: SettingArguments,
+    #[command(flatten)]
+    checks: CheckArguments,
 }
 
 /// Settings that are not given come from the server's configuration. Limits take -1 for none as well as 0.
@@ -106,15 +110,15 @@ struct CreatedView<'a> {
 }
 
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let CreateArguments { name, subject, group, partitions, replication_factor, settings } = arguments;
-    let name = name.get();
+    let CreateArguments { name, subject, group, partitions, replication_factor, settings, checks } = arguments;
+    let (name, checks) = (name.get(), checks.changes());
     let mut stream = NewStream::new(name).group(group).partitions(partitions).settings(settings.into());
     if let Some(subject) = subject {
         stream = stream.subject(subject);
     }
     let factor = match replication_factor {
-        Some(factor) => client.create_stream(stream.replication_factor(factor)).await.map(|()| factor)?,
-        None => ReplicationFactor::Count(create_with_default_replicas(client, name, stream).await?),
+        Some(factor) => create(client, stream.replication_factor(factor), checks).await.map(|()| factor)?,
+        None => ReplicationFactor::Count(create_with_default_replicas(client, name, stream, checks).await?),
     };
     let (replicas, replicas_text) = match factor {
         ReplicationFactor::Count(..=1) => (Some(1), String::new()),
@@ -126,14 +130,26 @@ pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mu
     })
 }
 
+async fn create(client: &Client, stream: NewStream, checks: Option<CheckChanges>) -> Result<(), CreateStreamError> {
+    match checks {
+        Some(checks) => client.create_checked_stream(stream, checks).await,
+        None => client.create_stream(stream).await,
+    }
+}
+
 /// Returns the number of replicas. The metadata lists only the servers that are up, so two of them may be a cluster of
 /// three. One server has a majority only if it is the whole cluster.
-async fn create_with_default_replicas(client: &Client, name: &str, stream: NewStream) -> Result<u32, Failure> {
+async fn create_with_default_replicas(
+    client: &Client,
+    name: &str,
+    stream: NewStream,
+    checks: Option<CheckChanges>,
+) -> Result<u32, Failure> {
     // A user may have the right to create a stream, and not the right to ask for it.
     let is_alone = client.fetch_metadata(&[name]).await.is_ok_and(|metadata| metadata.brokers.len() == 1);
     let mut count = if is_alone { 1 } else { REPLICAS_DEFAULT };
     loop {
-        match client.create_stream(stream.clone().replication_factor(ReplicationFactor::Count(count))).await {
+        match create(client, stream.clone().replication_factor(ReplicationFactor::Count(count)), checks.clone()).await {
             Err(CreateStreamError::Call(error))
                 if count > 1 && error.reason() == Some(liftbridge_client::Reason::TooManyReplicas) =>
             {

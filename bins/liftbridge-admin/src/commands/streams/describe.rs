@@ -3,6 +3,7 @@
 use liftbridge_client::{AppliedSetting, Client, ClusterSurvey, EventTimes, PartitionInfo, StreamInfo, TroubledPage};
 use serde::Serialize;
 
+use super::checks::ChecksView;
 use super::name::StreamNameArguments;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -25,6 +26,8 @@ struct DescriptionView {
     partitions: Vec<PartitionView>,
     /// `None` if the server does not answer this question.
     settings: Option<Vec<SettingView>>,
+    /// The same.
+    schemas: Option<ChecksView>,
 }
 
 #[derive(Debug, Serialize)]
@@ -73,9 +76,10 @@ pub(super) async fn run(arguments: &DescribeArguments, client: &Client, output: 
     let stream = from_leaders(stream, client).await;
     // A user who may read the stream may lack the permission for this.
     let survey = client.survey_cluster(EVERYTHING).await.ok();
-    // A server of an older version does not support this request.
+    // A server of an older version does not support these requests.
     let settings = client.stream_settings(name).await.ok();
-    let description = DescriptionView::of(stream, survey.as_ref(), settings);
+    let schemas = client.stream_checks(name).await.ok().map(ChecksView::of);
+    let description = DescriptionView { schemas, ..DescriptionView::of(stream, survey.as_ref(), settings) };
     output.result(&description, || description.text())
 }
 
@@ -110,6 +114,7 @@ impl DescriptionView {
             created: stream.created_at.map(values::time_text),
             partitions,
             settings: settings.map(|settings| settings.into_iter().map(SettingView::of).collect()),
+            schemas: None,
         }
     }
 
@@ -119,6 +124,8 @@ impl DescriptionView {
         let partitions = table(&header, self.partitions.iter().map(PartitionView::cells));
         let created = self.created.as_deref().unwrap_or("-");
         let text = format!("stream   {}\nsubject  {}\ncreated  {created}\n\n{partitions}", self.name, self.subject);
+        let text =
+            Vec::from_iter([text].into_iter().chain(self.schemas.as_ref().and_then(ChecksView::text))).join("\n\n");
         let Some(settings) = &self.settings else { return text };
         let settings = table(&["SETTING", "VALUE", "SET BY"], settings.iter().map(SettingView::cells));
         format!("{text}\n\n{settings}")

@@ -1,0 +1,96 @@
+//! Encodes the rows of `publish --csv` and `publish --encode` by the schema of the stream.
+
+use liftbridge_client::Client;
+use liftbridge_ingest_formats::{BadRow, FileError, FileMessage, JsonRow, Place, Reach, RowEncoder, RowFault};
+use liftbridge_schemas::{Encoder, EncoderChoice, PartRule, RowRules};
+
+use super::PublishArguments;
+use crate::failure::{self, Failure};
+use crate::known_schemas::{KnownSchemas, checks_of};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SchemaArguments {
+    /// Each message is JSON, as from `subscribe --decode --values`: encode it by the schema of the stream. CSV needs
+    /// no flag: it is encoded if the stream has a `--schema-check`.
+    #[arg(long, conflicts_with = "exported")]
+    encode: bool,
+    /// Encode by this version of the stream's subject. Default: the latest one.
+    #[arg(long, conflicts_with = "exported", value_parser = clap::value_parser!(u32).range(1..), value_name = "NUMBER")]
+    schema_version: Option<u32>,
+    /// Encode as this record or Protobuf message. Default: the first one of the schema.
+    #[arg(long, conflicts_with = "exported", value_name = "NAME")]
+    schema_message: Option<String>,
+    /// With `drop`, a column or field that the schema lacks is left out. Otherwise its row is bad.
+    #[arg(long, conflicts_with = "exported", value_parser = ["refuse", "drop"], value_name = "RULE")]
+    extra: Option<String>,
+}
+
+/// Encodes all rows of one command by the same version.
+#[derive(Clone, Debug)]
+pub(super) struct SchemaEncoding {
+    encoder: Encoder,
+    rules: RowRules,
+    /// Whether a row that does not fit stays JSON. The stream counts it.
+    only_counts: bool,
+}
+
+impl SchemaEncoding {
+    /// `None` if the messages are published as they are.
+    pub(super) async fn of(arguments: &PublishArguments, client: &Client) -> Result<Option<Self>, Failure> {
+        let PublishArguments { stream, csv, schema, .. } = arguments;
+        let choice = EncoderChoice { version: schema.schema_version, message: schema.schema_message.clone() };
+        let is_asked_for = schema.encode || schema.extra.is_some() || choice != EncoderChoice::default();
+        let checks = match is_asked_for {
+            true if !schema.encode && !csv.csv => {
+                return Err(Failure::usage("--schema-version, --schema-message and --extra need --encode or --csv"));
+            }
+            true => Some(client.stream_checks(stream).await?),
+            false if csv.has_rows() => checks_of(client, stream).await?,
+            false => None,
+        };
+        let only_counts = checks.as_ref().is_some_and(|checks| checks.only_counts);
+        let cannot = |reason| Failure::NotEncoded { stream: stream.clone(), reason };
+        let Some(rule) = checks.and_then(|checks| PartRule::of_values(stream, &checks.value)) else {
+            let reason = "it has no schema check: see `liftbridge-admin streams alter --schema-check`";
+            return if is_asked_for { Err(cannot(reason.to_owned())) } else { Ok(None) };
+        };
+        let encoder = KnownSchemas::new(client).give_to(|answers| Encoder::new(&rule, &choice, answers)).await;
+        let encoder = match encoder {
+            Ok(encoder) => encoder,
+            Err(reason) if only_counts && !is_asked_for => {
+                failure::warn(&cannot(reason).to_string());
+                return Ok(None);
+            }
+            Err(reason) => return Err(cannot(reason.replace("the option `message`", "--schema-message"))),
+        };
+        let drops_extra = schema.extra.as_deref() == Some("drop");
+        Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra }, only_counts }))
+    }
+
+    /// The last step of the parser of CSV.
+    pub(super) fn for_rows(&self) -> RowEncoder {
+        let own = self.clone();
+        Box::new(move |row| own.encode_row(row))
+    }
+
+    /// Encodes a message whose value is JSON.
+    pub(super) fn encode_line(&self, mut entry: FileMessage) -> Result<FileMessage, FileError> {
+        let (mut value, line) = (entry.message.value.to_vec(), entry.line.unwrap_or(1));
+        let row = JsonRow { value: &mut value, headers: &mut entry.message.headers, decimal_sign: None };
+        self.encode_row(row).map_err(|RowFault { column, reason }| {
+            let reason = if let Some(field) = column { format!("field `{field}`: {reason}") } else { reason };
+            BadRow { place: Place::Line(line), number: line, column: None, reason, reach: Reach::Row }
+        })?;
+        entry.message.value = value.into();
+        Ok(entry)
+    }
+
+    fn encode_row(&self, JsonRow { value, headers, decimal_sign }: JsonRow<'_>) -> Result<(), RowFault> {
+        match self.encoder.encode(value, headers, RowRules { decimal_sign, ..self.rules }) {
+            Ok(encoded) => *value = encoded,
+            Err(_) if self.only_counts => {}
+            Err(misfit) => return Err(RowFault { column: misfit.field(), reason: misfit.reason().to_owned() }),
+        }
+        Ok(())
+    }
+}

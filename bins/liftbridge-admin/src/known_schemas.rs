@@ -1,0 +1,105 @@
+//! Gets the schemas that encoding and decoding need from the cluster, compiles them, and keeps them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use liftbridge_client::{Client, Code, RegisteredSchema, SchemaDefinition, SchemaError, SchemaName, SchemaSettings};
+use liftbridge_schemas::{Answer, Bundle, Find, Found, Schema, Stop};
+
+use crate::failure::Failure;
+
+/// At this number all answers are dropped. Values of any bytes can name endless ids.
+const NAMES_MAX: usize = 1024;
+/// For how long an answer counts that can change: a miss, a failure, or the latest version.
+const CHANGING_ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// What the registry has answered.
+#[derive(Debug)]
+pub(crate) struct KnownSchemas {
+    client: Client,
+    answers: BTreeMap<SchemaName, Known>,
+    /// When the current work began. No answer expires during it, so it ends.
+    began: Instant,
+}
+
+#[derive(Debug)]
+struct Known {
+    found: Result<Option<Arc<Found>>, SchemaError>,
+    expires: Option<Instant>,
+}
+
+/// The checks of a stream. `None` if the server does not tell them, as an older one. The command then goes on without
+/// them, and reports a missing stream or right in its own way.
+pub(crate) async fn checks_of(client: &Client, stream: &str) -> Result<Option<SchemaSettings>, Failure> {
+    match client.stream_checks(stream).await {
+        Err(SchemaError::Call(error)) if !error.retryable() => Ok(None),
+        checks => Ok(Some(checks?)),
+    }
+}
+
+impl KnownSchemas {
+    pub(crate) fn new(client: &Client) -> Self {
+        Self { client: client.clone(), answers: BTreeMap::new(), began: Instant::now() }
+    }
+
+    /// Repeats `work` until it has all schemas that it needs. The error says why there is no result.
+    pub(crate) async fn give_to<T>(&mut self, work: impl Fn(&dyn Find) -> Result<T, Stop>) -> Result<T, String> {
+        self.began = Instant::now();
+        if self.answers.len() >= NAMES_MAX {
+            self.answers.clear();
+        }
+        loop {
+            let name = match work(self) {
+                Ok(result) => return Ok(result),
+                Err(Stop::Misfit(reason)) => return Err(reason),
+                Err(Stop::Needs(name)) => name,
+            };
+            if let Some(Known { found: Err(error), .. }) = self.current(&name) {
+                return Err(format!("cannot get {name}: {error}"));
+            }
+            let found = self.load(&name).await;
+            let is_fixed = matches!(found, Ok(Some(_))) && !matches!(name, SchemaName::Latest(_));
+            let expires = (!is_fixed).then(|| Instant::now() + CHANGING_ANSWER_AGE_MAX);
+            self.answers.insert(name, Known { found, expires });
+        }
+    }
+
+    fn current(&self, name: &SchemaName) -> Option<&Known> {
+        self.answers.get(name).filter(|known| known.expires.is_none_or(|expires| expires > self.began))
+    }
+
+    async fn load(&self, name: &SchemaName) -> Result<Option<Arc<Found>>, SchemaError> {
+        let Some(RegisteredSchema { id, definition, mut versions, .. }) = find_schema(&self.client, name).await? else {
+            return Ok(None);
+        };
+        versions.sort();
+        Ok(Some(Arc::new(Found { id, versions, deleted_in: Vec::new(), schema: self.compile(definition).await? })))
+    }
+
+    /// The inner error says why the schema cannot be used.
+    async fn compile(&self, definition: SchemaDefinition) -> Result<Result<Arc<Schema>, String>, SchemaError> {
+        let mut bundle = Bundle::new(definition);
+        while let Some(target) = bundle.missing() {
+            let found = find_schema(&self.client, &SchemaName::Version(target.clone())).await?;
+            if let Err(invalid) = bundle.add(target, found.map(|it| it.definition)) {
+                return Ok(Err(invalid.to_string()));
+            }
+        }
+        Ok(Schema::compile(&bundle).map(Arc::new).map_err(|invalid| invalid.to_string()))
+    }
+}
+
+impl Find for KnownSchemas {
+    fn find(&self, name: &SchemaName) -> Option<Answer> {
+        Some(Answer { found: self.current(name)?.found.as_ref().ok()?.clone(), is_fresh: true })
+    }
+}
+
+/// `None` if the registry does not have it.
+pub(crate) async fn find_schema(client: &Client, name: &SchemaName) -> Result<Option<RegisteredSchema>, SchemaError> {
+    match client.schema(name).await {
+        Err(SchemaError::Call(error)) if error.code == Code::NotFound => Ok(None),
+        schema => schema.map(Some),
+    }
+}

@@ -61,7 +61,7 @@ impl SchemaEncoding {
                 failure::warn(&cannot(reason).to_string());
                 return Ok(None);
             }
-            Err(reason) => return Err(cannot(reason.replace("the option `message`", "--schema-message"))),
+            Err(reason) => return Err(cannot(with_flags(&reason))),
         };
         let drops_extra = schema.extra.as_deref() == Some("drop");
         Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra }, only_counts }))
@@ -89,8 +89,14 @@ impl SchemaEncoding {
         match self.encoder.encode(value, headers, RowRules { decimal_sign, ..self.rules }) {
             Ok(encoded) => *value = encoded,
             Err(_) if self.only_counts => {}
-            Err(misfit) => return Err(RowFault { column: misfit.field(), reason: misfit.reason().to_owned() }),
+            Err(misfit) => return Err(RowFault { column: misfit.field(), reason: with_flags(misfit.reason()) }),
         }
         Ok(())
     }
+}
+
+/// The encoder's advice names the parameters of the HTTP API.
+fn with_flags(reason: &str) -> String {
+    let reason = reason.replace("the option `message`", "--schema-message");
+    reason.replace("the option `decimal`", "--decimal").replace("the option `extra=drop`", "`--extra drop`")
 }

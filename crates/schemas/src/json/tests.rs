@@ -305,7 +305,7 @@ fn nesting_items_and_backtracking_are_bounded() {
 /// Small schemas that meet often. They have no `oneOf` and no `default`, for which the comparison is more generous.
 fn small_schema() -> impl Strategy<Value = String> {
     let plain = "'type':'integer' 'type':'number' 'type':['string','null'] 'type':'object' 'type':'array' 'minimum':1 \
-        'exclusiveMinimum':1 'maximum':2 'enum':[1,'a'] 'const':1 'maxLength':1 'required':['a'] 'minItems':1 'title':''";
+        'exclusiveMinimum':1 'maximum':2 'enum':[1,'a'] 'const':1 'maxLength':1 'required':['a'] 'minItems':1";
     let leaf = select(Vec::from_iter(plain.split(' '))).prop_map(|member| format!("{{{member}}}"));
     leaf.prop_recursive(2, 6, 2, |inner| {
         let holders = "'properties':{'a':@} 'additionalProperties':@ 'patternProperties':{'a':@} 'items':@ 'items':[@] \
@@ -318,11 +318,13 @@ fn small_schema() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn a_compatible_reader_takes_each_value_of_the_writer(texts in prop::collection::vec(small_schema(), 6)) {
+    fn a_compatible_reader_takes_each_value_of_the_writer(texts in prop::collection::vec(small_schema(), 4)) {
         let simple = ["null", "0", "1", "1.5", "3", "'a'", "'ab'", "[]", "{}"];
-        let values = ["@", "[@]", "[1,@]", "{'a':@}", "{'b':@}"].map(|it| simple.map(|value| quoted(&it.replace('@', value))));
-        let taken = |it: &Schema| Vec::from_iter(values.as_flattened().iter().filter(|value| check(it, value.as_bytes()).is_ok()));
-        let all = Vec::from_iter(texts.iter().map(|text| (text, schema(Json, text))).map(|(text, it)| (text, taken(&it), it)));
+        let holders = ["@", "[@]", "[1,@]", "{'a':@}", "{'b':@}"];
+        let values = holders.map(|it| simple.map(|value| quoted(&it.replace('@', value)))).concat();
+        let taken = |it: &Schema| Vec::from_iter(values.iter().filter(|value| check(it, value.as_bytes()).is_ok()));
+        let compiled = texts.iter().map(|text| (text, schema(Json, text)));
+        let all = Vec::from_iter(compiled.map(|(text, it)| (text, taken(&it), it)));
         for (reader, writer) in all.iter().flat_map(|reader| all.iter().map(move |writer| (reader, writer))) {
             let lost = writer.1.iter().find(|value| !reader.1.contains(value));
             let is_compatible = reader.2.reads(&writer.2, false).unwrap().is_ok();

@@ -71,6 +71,10 @@ impl FileResolver for Files {
             }
             None => File::from_source(name, text)?,
         };
+        if file.name() != name {
+            // Its last field has taken the bytes of the name.
+            return Err(Error::new(InvalidSchema::new("the descriptor ends too early")));
+        }
         guard::check_file(file.file_descriptor_proto()).map_err(Error::new)?;
         Ok(file)
     }

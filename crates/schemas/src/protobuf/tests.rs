@@ -109,6 +109,11 @@ fn an_invalid_file_is_refused_and_an_import_is_never_read_from_a_disk() {
         (file("import 'Cargo.toml';"), "name it as a reference"),
         (file(&format!("import '{}';", on_disk.display())), "line 1"),
         (STANDARD.encode(wrong_default), "above 255"),
+        (
+            STANDARD.encode([counted(3, b"confluent/meta.proto"), counted(8, &counted(1088, b"\xff"))].concat()),
+            "failed to decode",
+        ),
+        (STANDARD.encode(b"\x12\x09"), "ends too early"),
         (file("import 'default';"), "cycle"),
         ("edition = '2023';".to_owned(), "edition"),
         (STANDARD.encode(counted(12, b"editions")), "not `editions`"),
@@ -312,5 +317,16 @@ proptest! {
     #[test]
     fn no_descriptor_panics(bytes in prop_oneof![damaged(descriptor(NEW)), damaged(descriptor(OLD))]) {
         try_schema(Protobuf, &STANDARD.encode(bytes));
+    }
+}
+
+proptest! {
+    // Each case compiles `descriptor.proto`, which is slow.
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn no_custom_option_panics(bytes in damaged(descriptor(OPTIONS)), text in damaged_text(OPTIONS)) {
+        try_schema(Protobuf, &STANDARD.encode(bytes));
+        try_schema(Protobuf, &quoted(&text));
     }
 }

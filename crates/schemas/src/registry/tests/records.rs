@@ -74,7 +74,7 @@ fn any_change() -> impl Strategy<Value = Change> {
         6 => (subject(), schema()).prop_map(|(subject, it)| Change::Register(Box::new(asked(subject, it)))),
         2 => import.prop_map(|it| Change::Register(Box::new(it))),
         8 => (subject(), prop::option::of(1..4_u32), any::<bool>())
-            .prop_map(|(subject, version, is_permanent)| Change::Delete { subject: subject.into(), version, is_permanent }),
+            .prop_map(|it| Change::Delete { subject: it.0.into(), version: it.1, is_permanent: it.2 }),
         1 => (scope(), prop::option::of(config)).prop_map(|(subject, config)| Change::Configure { subject, config }),
         1 => (scope(), mode).prop_map(|(subject, mode)| Change::SetMode { subject, mode, is_forced: true }),
     ]

@@ -33,5 +33,5 @@ pub use operations::{
 };
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
-pub(crate) use schema_metrics::REGISTRY_SECONDS;
+pub(crate) use schema_metrics::time_registry;
 pub use transactions::HoldingTransaction;

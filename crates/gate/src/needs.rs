@@ -8,7 +8,7 @@ use liftbridge_broker::{
     RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance,
     SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
-use liftbridge_types::{SettingOverrides, StreamSettings, TimeText, group_of_cursor};
+use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor};
 
 use crate::listening::Listening;
 
@@ -74,7 +74,6 @@ macro_rules! governed {
 
 governed! {
     DeleteStream: DeleteStream on |it| &it.name;
-    AlterStream: AlterStream on |it| &it.name;
     TrimPartition: TrimPartition on |it| &it.stream;
     PreferLeader: PreferLeader on |it| &it.stream;
     ElectLeader: ElectLeader on |it| &it.stream;
@@ -113,12 +112,39 @@ impl Governed for CreateStream {
     // The stream gets a copy of everything that is published on its subject.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
         let attach = Need::on(Action::AttachSubject, self.subject.as_str());
-        std::iter::once(self.need()).chain(self.overrides.topic_configs.listens().then_some(attach))
+        let configs = &self.overrides.topic_configs;
+        std::iter::once(self.need()).chain(configs.listens().then_some(attach)).chain(to_check_by(configs))
     }
 
     fn attaches(&self) -> Option<Listening<'_>> {
         let listens = self.overrides.topic_configs.listens();
         listens.then(|| Listening::new(self.name.as_str(), self.subject.as_str(), 0..self.partitions))
+    }
+}
+
+/// The stream whose rules hold for a subject of schemas.
+pub(crate) fn stream_of(subject: &str) -> &str {
+    subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
+}
+
+pub(crate) fn to_read(subject: &str) -> Need<'_> {
+    Need::on(Action::FetchMetadata, stream_of(subject))
+}
+
+/// The rights for the subjects that these configs give a stream. Its refusals name the fields of their schemas.
+fn to_check_by(configs: &TopicConfigs) -> impl Iterator<Item = Need<'_>> {
+    let named =
+        configs.iter().filter(|(name, _)| [SchemaSettings::SUBJECT, SchemaSettings::KEY_SUBJECT].contains(name));
+    named.filter(|(_, subject)| !["", "%-value", "%-key", "%-@", "@"].contains(subject)).map(|(_, it)| to_read(it))
+}
+
+impl Governed for AlterStream {
+    fn need(&self) -> Need<'_> {
+        Need::on(Action::AlterStream, &self.name)
+    }
+
+    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
+        std::iter::once(self.need()).chain(to_check_by(&self.changes.topic_configs))
     }
 }
 

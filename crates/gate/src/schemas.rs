@@ -9,16 +9,8 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{RegisteredSchema, SchemaName};
 
 use crate::caller::Caller;
-use crate::needs::{Change, Governed, Need};
+use crate::needs::{Change, Governed, Need, stream_of, to_read};
 use crate::refusal::{Refusal, RefusalKind};
-
-fn stream_of(subject: &str) -> &str {
-    subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
-}
-
-fn to_read(subject: &str) -> Need<'_> {
-    Need::on(Action::FetchMetadata, stream_of(subject))
-}
 
 /// `None` stands for the whole registry.
 fn to_manage(subject: Option<&str>) -> Need<'_> {
@@ -101,12 +93,10 @@ impl Caller {
         move |subject| caller.may(to_read(subject))
     }
 
-    /// Without a subject it needs no right, because the answer is filtered.
+    /// Without a subject the answer is filtered. A client without any right is still refused: one that lacks its
+    /// password must not hear "no such schema".
     fn ask_about(&self, subject: Option<&str>) -> Result<Authorized<()>, Refusal> {
-        match subject {
-            Some(subject) => self.ask(to_read(subject)),
-            None => self.check_login(&self.standing()).map(|()| Authorized::by_gate((), self.owner())),
-        }
+        self.ask(subject.map_or(Need::on_cluster(Action::FetchMetadata), to_read))
     }
 
     /// What the client may see of the cluster's registry, with every change that was answered before. `subject` is the

@@ -138,7 +138,7 @@ async fn route(call: &Call, method: &str, path: &[&str]) -> Answered {
         ("GET", ["contexts"]) => json!(["."]),
         ("GET", ["associations", ..]) => json!([]),
         ("GET", ["schemas", "types"]) => json!(Vec::from_iter(SchemaType::ALL.iter().map(|it| it.name()))),
-        ("GET", ["v1", "metadata", "id"]) => reading::cluster_id(call),
+        ("GET", ["v1", "metadata", "id"]) => reading::cluster_id(call)?,
         ("GET", ["schemas"]) => reading::schemas(call).await?,
         ("GET", ["schemas", kind @ ("ids" | "guids"), id, rest @ ..]) if rest.len() < 2 => {
             return reading::by_id(call, kind, id, rest.first().copied()).await;

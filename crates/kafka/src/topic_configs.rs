@@ -8,7 +8,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use liftbridge_types::{SettingOverrides, StreamSettings};
+use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings};
 
 pub(crate) use own_configs::OwnConfigs;
 pub(crate) use table::ValueType;
@@ -38,13 +38,20 @@ impl Described {
 
 /// All configs of a stream with this many replicas.
 pub(crate) fn describe(overrides: &SettingOverrides, defaults: &StreamSettings, replicas: usize) -> Vec<Described> {
-    let own = OwnConfigs::of(overrides, defaults);
+    let (own, schemas) = (OwnConfigs::of(overrides, defaults), SchemaSettings::of(&overrides.topic_configs));
     let described = |config: &table::Config| Described {
         name: config.name,
         broker_name: config.broker_name,
         value_type: config.values.value_type(),
         own: own.shown(config.name).map(str::to_owned),
-        default: config.default_value(defaults, replicas),
+        default: match config.name {
+            // Confluent's and Redpanda's names may have set these.
+            SchemaSettings::CHECK => schemas.value.check.name().to_owned(),
+            SchemaSettings::KEY_CHECK => schemas.key.check.name().to_owned(),
+            SchemaSettings::SUBJECT => schemas.value.subject.clone(),
+            SchemaSettings::KEY_SUBJECT => schemas.key.subject.clone(),
+            _ => config.default_value(defaults, replicas),
+        },
     };
     CONFIGS.iter().map(described).collect()
 }

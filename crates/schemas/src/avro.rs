@@ -12,7 +12,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use self::logical::Logical;
-use crate::schema::Forms;
+use crate::language::Forms;
 
 /// The position of a type in [`Avro::types`].
 type TypeId = usize;
@@ -76,6 +76,20 @@ struct Field {
 }
 
 impl Avro {
+    /// Whether a few bytes can stand for very many items, because some take no bytes.
+    pub(crate) fn is_costly(&self) -> bool {
+        const EMPTY_FIELDS_MAX: usize = 16;
+        let is_empty = |id: TypeId| matches!(self.types[id].shape, Shape::Null | Shape::Fixed(0));
+        self.types.iter().any(|it| match &it.shape {
+            Shape::Array(item) => is_empty(*item),
+            Shape::Record(record) => {
+                let empty = record.fields.iter().filter(|field| is_empty(field.type_id)).count();
+                empty == record.fields.len() || empty > EMPTY_FIELDS_MAX
+            }
+            _ => false,
+        })
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.types[self.root].name
     }

@@ -45,6 +45,11 @@ impl Decoder {
         }
     }
 
+    /// Whether the stream's values have no id. Then an empty one is a Protobuf message of defaults.
+    pub fn is_plain(&self) -> bool {
+        self.plain.is_some()
+    }
+
     /// One value.
     ///
     /// # Errors

@@ -7,9 +7,10 @@ use liftbridge_types::{Header, SchemaCheck, SchemaName, SubjectVersion};
 use crate::finding::{Find, Found, Stop};
 use crate::framing::{VALUE_ID_HEADER, prefix};
 use crate::judge::PartRule;
+use crate::language::RecordType;
 use crate::misfit::Misfit;
 use crate::row::RowRules;
-use crate::schema::{RecordType, Schema};
+use crate::schema::Schema;
 
 /// Which schema a sender wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +30,17 @@ pub struct Encoder {
     prefix: Vec<u8>,
 }
 
+impl EncoderChoice {
+    /// The schema that it means.
+    pub fn name(&self, rule: &PartRule) -> SchemaName {
+        let subject = rule.subject(self.message.as_deref().unwrap_or_default());
+        match self.version {
+            Some(version) => SchemaName::Version(SubjectVersion::new(subject, version)),
+            None => SchemaName::Latest(subject),
+        }
+    }
+}
+
 impl Encoder {
     /// The encoder for a stream with this rule.
     ///
@@ -42,11 +54,8 @@ impl Encoder {
             ));
         }
         let (subject, has_id) = (rule.subject(message.unwrap_or_default()), rule.check != SchemaCheck::Plain);
-        let found = match choice.version {
-            Some(version) => Found::named(&SchemaName::Version(SubjectVersion::new(&*subject, version)), answers)?,
-            None if has_id => Found::named(&SchemaName::Latest(subject.clone()), answers)?,
-            None => rule.latest(answers)?,
-        };
+        let is_named = has_id || choice.version.is_some();
+        let found = if is_named { Found::named(&choice.name(rule), answers)? } else { rule.latest(answers)? };
         let schema = Arc::clone(found.compiled()?);
         let record = schema.record_named(message).map_err(|it| Stop::Misfit(it.under(found.label(&subject))))?;
         let prefix = if has_id { prefix(found.id, &schema, record) } else { Vec::new() };

@@ -9,8 +9,9 @@ use liftbridge_types::SchemaName;
 
 use crate::finding::Stop;
 use crate::input::Input;
+use crate::language::RecordType;
 use crate::misfit::Misfit;
-use crate::schema::{RecordType, Schema};
+use crate::schema::Schema;
 
 /// The header that names the schema of a value. It wins over the value's first bytes.
 pub const VALUE_ID_HEADER: &str = "__value_schema_id";

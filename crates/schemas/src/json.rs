@@ -3,6 +3,7 @@
 mod compatibility;
 mod documents;
 mod encode;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -14,16 +15,18 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use self::documents::Documents;
+use self::survey::Survey;
 use crate::bundle::Import;
 use crate::input::Items;
+use crate::language::Forms;
 use crate::limits::JSON_BYTES_MAX;
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::row::Cell;
-use crate::schema::Forms;
 
-/// The bounds of one pattern. The engine without backtracking has no look-ahead, which schemas use.
+/// The bound of one search. The engine without backtracking has no look-ahead, which schemas use.
 const BACKTRACK_STEPS_MAX: usize = 100_000;
-const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+/// With more subschemas for one value, even a short message can take long.
+const QUICK_APPLIED_MAX: usize = 256;
 /// `jsonschema` compiles up to 16 targets of `$ref` within each other, and each can be 100 deep. That takes more than
 /// the stack of a server's thread. Only the part that is used takes memory.
 const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
@@ -34,6 +37,8 @@ pub(crate) struct JsonSchema {
     validator: Validator,
     /// Of a value.
     depth_max: usize,
+    pub(crate) is_costly: bool,
+    pub(crate) pattern_bytes: usize,
 }
 
 impl JsonSchema {
@@ -46,15 +51,19 @@ impl JsonSchema {
     }
 
     fn build(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let (documents, chain_length) = Documents::parse(text, imports)?;
+        let (documents, applied) = Documents::parse(text, imports)?;
+        let survey = Survey::of(documents.roots())?;
+        let depth_max = work::depth_max(survey.chain_length(applied.height))?;
+        let is_costly = applied.count > QUICK_APPLIED_MAX || survey.backtracks || survey.has_unknown_references();
         let root = documents.root().value;
-        let patterns = PatternOptions::fancy_regex().backtrack_limit(BACKTRACK_STEPS_MAX).size_limit(PATTERN_BYTES_MAX);
+        let patterns =
+            PatternOptions::fancy_regex().backtrack_limit(BACKTRACK_STEPS_MAX).size_limit(survey.pattern_bytes_max());
         let options = jsonschema::options().should_validate_formats(false).with_pattern_options(patterns);
         // Confluent's registry has the same default.
         let options = if root.get("$schema").is_none() { options.with_draft(Draft::Draft7) } else { options };
         let built = options.with_retriever(documents.clone()).build(root);
         let validator = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
-        Ok(Self { documents, validator, depth_max: work::depth_max(chain_length) })
+        Ok(Self { documents, validator, depth_max, is_costly, pattern_bytes: survey.pattern_bytes() })
     }
 
     pub(crate) fn forms(&self, text: &str) -> Forms {
@@ -68,8 +77,11 @@ impl JsonSchema {
         self.documents.root().value["title"].as_str().unwrap_or_default()
     }
 
-    pub(crate) fn check(&self, value: &[u8]) -> Result<(), Misfit> {
-        let value: Value = serde_json::from_slice(value).map_err(Misfit::no_json)?;
+    pub(crate) fn check(&self, text: &[u8]) -> Result<(), Misfit> {
+        let value: Value = serde_json::from_slice(text).map_err(Misfit::no_json)?;
+        if work::repeats_name(text, &value) {
+            return Err(Misfit::new("an object has two members with the same name"));
+        }
         work::check_size(&value, 0, self.depth_max, &mut Items::default())?;
         if self.validator.is_valid(&value) {
             return Ok(());

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use liftbridge_types::{PartSettings, SchemaCheck, SchemaName, SchemaType, SubjectVersion};
 
-use crate::finding::{Find, Found, Stop};
+use crate::finding::{Answer, Find, Found, Stop};
 use crate::framing::Part;
+use crate::language::RecordType;
 use crate::misfit::Misfit;
-use crate::schema::{RecordType, Schema};
+use crate::schema::Schema;
 
 /// How many versions before the latest one a Protobuf value without an id may have.
 const EARLIER_VERSIONS_MAX: u32 = 32;
@@ -98,6 +99,9 @@ impl PartRule {
 pub struct Judge {
     rule: Arc<PartRule>,
     last: Option<Accepted>,
+    /// Whether it leaves out the parts whose check can take long, and whether it has met one.
+    is_hurried: bool,
+    has_left_out: bool,
 }
 
 /// A schema that the subject has.
@@ -112,7 +116,18 @@ struct Accepted {
 impl Judge {
     /// It knows no schema yet.
     pub fn new(rule: Arc<PartRule>) -> Self {
-        Self { rule, last: None }
+        Self { rule, last: None, is_hurried: false, has_left_out: false }
+    }
+
+    /// A judge for a thread that must not be held up. Its verdicts count only until it
+    /// [has left out](Self::has_left_out) a part.
+    pub fn hurried(rule: Arc<PartRule>) -> Self {
+        Self { is_hurried: true, ..Self::new(rule) }
+    }
+
+    /// Whether it has let a part pass unread, because even a short one can take long with that schema.
+    pub fn has_left_out(&self) -> bool {
+        self.has_left_out
     }
 
     /// Checks one part.
@@ -121,14 +136,10 @@ impl Judge {
     /// See [`Stop`].
     #[inline]
     pub fn judge(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<(), Stop> {
-        let Self { rule, last } = self;
-        if rule.check == SchemaCheck::Plain {
-            let latest = match last {
-                Some(last) => last,
-                None => last.insert(Accepted { name: None, found: rule.latest(answers)?, record: RecordType(0) }),
-            };
-            return rule.with_versions(&latest.found, answers, |_, schema, record| schema.check(record, part.bytes));
+        if self.rule.check == SchemaCheck::Plain {
+            return self.judge_plain(part, answers);
         }
+        let Self { rule, last, is_hurried, has_left_out } = self;
         let framed = part.framed().ok_or_else(|| {
             let flag = if rule.what == "key" { "--schema-key-check" } else { "--schema-check" };
             part.unnamed(rule.what, &format!(": use a serializer, or `{flag} plain`"))
@@ -151,7 +162,40 @@ impl Judge {
         if !rule.reads_all() {
             return Ok(());
         }
-        found.compiled()?.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))
+        let schema = found.compiled()?;
+        if *is_hurried && schema.is_costly {
+            *has_left_out = true;
+            return Ok(());
+        }
+        schema.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))
+    }
+
+    fn judge_plain(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<(), Stop> {
+        if part.header.is_some() {
+            // Readers would decode it by that schema.
+            return Err(Stop::Misfit(format!(
+                "a header names a schema of the {}: use the check `full`",
+                self.rule.what
+            )));
+        }
+        let latest = self.last.take().map_or_else(|| self.rule.latest(answers), |last| Ok(last.found))?;
+        let Accepted { found, .. } = self.last.insert(Accepted { name: None, found: latest, record: RecordType(0) });
+        if self.is_hurried && found.compiled()?.is_costly {
+            self.has_left_out = true;
+            return Ok(());
+        }
+        let verdict = self.rule.with_versions(found, answers, |_, schema, record| schema.check(record, part.bytes));
+        let Err(Stop::Misfit(_)) = verdict else { return verdict };
+        // The client may just have registered the version that it fits.
+        let name = SchemaName::Latest(self.rule.subject(""));
+        match answers.find(&name) {
+            Some(Answer { found: Some(now), is_fresh: true }) if now.id == found.id => verdict,
+            Some(Answer { is_fresh: true, .. }) => {
+                self.last = None;
+                self.judge_plain(part, answers)
+            }
+            _ => Err(Stop::Needs(name)),
+        }
     }
 }
 
@@ -160,5 +204,52 @@ fn check_subject(name: &SchemaName, subject: &str, answers: &dyn Find) -> Result
         Some(answer) if answer.found.as_ref().is_some_and(|found| found.version_in(subject).is_some()) => Ok(()),
         Some(answer) if answer.is_fresh => Err(Stop::Misfit(format!("{name} is no version of `{subject}`"))),
         _ => Err(Stop::Needs(name.clone())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{SchemaSettings, TopicConfigs};
+
+    use super::*;
+    use crate::testing::schema;
+
+    /// A registry with one schema, which answers to every name.
+    impl Find for Answer {
+        fn find(&self, _name: &SchemaName) -> Option<Answer> {
+            Some(self.clone())
+        }
+    }
+
+    fn answer(id: i32, language: SchemaType, text: &str, is_fresh: bool) -> Answer {
+        let (versions, schema) = (vec![SubjectVersion::new("s-value", 1)], Ok(Arc::new(schema(language, text))));
+        Answer { found: Some(Arc::new(Found { id, versions, deleted_in: Vec::new(), schema })), is_fresh }
+    }
+
+    fn rule(check: &str) -> Arc<PartRule> {
+        let configs = TopicConfigs::from_iter([(SchemaSettings::CHECK.to_owned(), check.to_owned())]);
+        Arc::new(PartRule::of_values("s", &SchemaSettings::of(&configs).value).unwrap())
+    }
+
+    #[test]
+    fn plain_refuses_only_by_a_fresh_latest_version() {
+        let (mut judge, part) = (Judge::new(rule("plain")), Part { bytes: b"1", header: None });
+        let old = |is_fresh| answer(1, SchemaType::Json, "{'type':'string'}", is_fresh);
+        assert_eq!(judge.judge(part, &old(false)), Err(Stop::Needs(SchemaName::Latest("s-value".to_owned()))));
+        assert!(matches!(judge.judge(part, &old(true)), Err(Stop::Misfit(_))));
+        let new = answer(2, SchemaType::Json, "{}", true);
+        assert_eq!(judge.judge(part, &new), Ok(()));
+        assert!(matches!(judge.judge(Part { header: Some(b"x"), ..part }, &new), Err(Stop::Misfit(_))));
+    }
+
+    #[test]
+    fn a_hurried_judge_leaves_out_a_schema_whose_items_take_no_bytes() {
+        for (items, is_left_out) in [("null", true), ("int", false)] {
+            let found = answer(1, SchemaType::Avro, &format!("{{'type':'array','items':'{items}'}}"), true);
+            let (mut judge, part) =
+                (Judge::hurried(rule("full")), Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None });
+            assert_eq!((judge.judge(part, &found).is_ok(), judge.has_left_out()), (is_left_out, is_left_out));
+            assert!(Judge::new(rule("full")).judge(part, &found).is_err());
+        }
     }
 }

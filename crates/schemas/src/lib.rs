@@ -31,6 +31,7 @@ mod framing;
 mod input;
 mod json;
 mod judge;
+mod language;
 mod limits;
 mod misfit;
 mod numbers;
@@ -47,6 +48,7 @@ pub use encoder::{Encoder, EncoderChoice};
 pub use finding::{Answer, Find, Found, Stop};
 pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
 pub use judge::{Judge, PartRule};
+pub use language::RecordType;
 pub use limits::TEXT_BYTES_MAX;
 pub use misfit::{InvalidSchema, Misfit};
 pub use registry::{
@@ -54,4 +56,4 @@ pub use registry::{
     RegistryError, Stored, View,
 };
 pub use row::RowRules;
-pub use schema::{RecordType, Schema};
+pub use schema::Schema;

@@ -90,6 +90,9 @@ impl Misfit {
 impl Display for Misfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.field() {
+            Some(field) if let Some(rest) = self.0.reason.strip_prefix("it has no ") => {
+                write!(f, "field `{field}` has no {rest}")
+            }
             Some(field) => write!(f, "field `{field}`: {}", self.0.reason),
             None => f.write_str(&self.0.reason),
         }

@@ -19,9 +19,9 @@ use self::check::Layout;
 use self::print::Order;
 use crate::bundle::Import;
 use crate::input::{Input, write_count};
+use crate::language::{Forms, RecordType};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
-use crate::schema::{Forms, RecordType};
 
 #[derive(Debug)]
 pub(crate) struct Protobuf {

@@ -7,6 +7,7 @@ use crate::bundle::Bundle;
 use crate::comparison::Verdict;
 use crate::input::Input;
 use crate::json::JsonSchema;
+use crate::language::{Forms, RecordType};
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::protobuf::Protobuf;
 use crate::row::{Cell, RowRules};
@@ -20,6 +21,8 @@ const MEMORY_BYTES_MIN: usize = 16 * 1024;
 pub struct Schema {
     language: Language,
     memory_bytes: usize,
+    /// Whether the check of a short value can take long.
+    pub(crate) is_costly: bool,
 }
 
 #[derive(Debug)]
@@ -27,21 +30,6 @@ enum Language {
     Avro(Avro),
     Protobuf(Protobuf),
     Json(Box<JsonSchema>),
-}
-
-/// One of the messages of a Protobuf file. Avro and JSON Schema have only one type of record.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RecordType(pub(crate) usize);
-
-/// The texts that stand for a schema.
-#[derive(Debug)]
-pub(crate) struct Forms {
-    /// What the registry gives back.
-    pub(crate) stored: String,
-    /// Equal for two spellings of the same schema.
-    pub(crate) canonical: String,
-    /// Also equal if only the order of fields, imports or keys differs.
-    pub(crate) normalized: String,
 }
 
 impl Schema {
@@ -56,7 +44,16 @@ impl Schema {
             SchemaType::Json => Language::Json(Box::new(JsonSchema::compile(text, &imports)?)),
             _ => Language::Avro(Avro::compile(text, &imports)?),
         };
-        Ok(Self { language, memory_bytes: MEMORY_BYTES_MIN + MEMORY_PER_BYTE * bundle.bytes() })
+        let (is_costly, pattern_bytes) = match &language {
+            Language::Avro(avro) => (avro.is_costly(), 0),
+            Language::Protobuf(_) => (false, 0),
+            Language::Json(json) => (json.is_costly, json.pattern_bytes),
+        };
+        Ok(Self {
+            language,
+            is_costly,
+            memory_bytes: MEMORY_BYTES_MIN + MEMORY_PER_BYTE * bundle.bytes() + pattern_bytes,
+        })
     }
 
     /// Its language.

@@ -8,7 +8,7 @@ use liftbridge_types::{SchemaDefinition, SchemaReference, SchemaType, SubjectVer
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::schema::Forms;
+use crate::language::Forms;
 use crate::{Bundle, InvalidSchema, Misfit, RowRules, Schema};
 
 pub(crate) const JSON: RowRules = RowRules { is_csv: false, decimal_sign: None, drops_extra: false };

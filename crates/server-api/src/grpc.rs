@@ -1,8 +1,8 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
 //! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Transactions`,
-//! `Queues`, `Schemas`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and writes the
-//! answer.
+//! `Queues`, `Schemas`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and
+//! writes the answer.
 
 mod access;
 mod admin;

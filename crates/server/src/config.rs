@@ -215,12 +215,7 @@ impl Config {
         let mut warnings = settings.warnings.clone();
         warnings.extend(unnamed_host);
         warnings.extend(even_quorum(settings.number("clustering.raft.max.quorum.size")));
-        let (file, command) = (settings.path("encryption.key.file"), settings.text("encryption.key.command"));
-        let master_keys =
-            MasterKeySources { variable: variable(KEY_VARIABLE).filter(|key| !key.is_empty()), file, command };
-        if settings.flag("streams.encryption") && !master_keys.is_any() {
-            return Err(ConfigError::NoMasterKey);
-        }
+        let master_keys = master_keys(&settings, variable(KEY_VARIABLE))?;
         let tls = tls(&settings)?;
         let data_directory =
             settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, &variable));
@@ -341,6 +336,12 @@ fn even_quorum(voters_max: u64) -> Option<String> {
              to {more}, or to {fewer}"
         )
     })
+}
+
+fn master_keys(settings: &Settings, variable: Option<std::ffi::OsString>) -> Result<MasterKeySources, ConfigError> {
+    let (file, command) = (settings.path("encryption.key.file"), settings.text("encryption.key.command"));
+    let sources = MasterKeySources { variable: variable.filter(|key| !key.is_empty()), file, command };
+    if settings.flag("streams.encryption") && !sources.is_any() { Err(ConfigError::NoMasterKey) } else { Ok(sources) }
 }
 
 fn server_id(settings: &Settings) -> Result<Option<BrokerId>, ConfigError> {

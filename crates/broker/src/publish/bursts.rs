@@ -12,7 +12,7 @@ use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
 use crate::publish::parking::Parking;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
-use crate::schemas::{Checked, Intake, Unready};
+use crate::schemas::{Intake, Unready};
 use crate::streams::LocalPartition;
 
 /// The number of partitions with a burst after which all bursts are handed over.
@@ -86,15 +86,13 @@ impl Bursts {
             None => Some((publish, reply())),
         };
         let Some((publish, reply)) = unparked else { return };
-        let checked = match burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition)) {
-            Some(intake) => intake.check_inline(publish),
-            None => Ok(Checked::exempt(publish)),
-        };
+        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition));
+        let checked = Intake::check_now(intake.as_mut(), &publish);
         burst.messages.belongs_to(owner);
         let cost = match checked {
-            Ok(checked) => burst.messages.push(checked, reply),
+            Ok(passed) => burst.messages.push(passed.for_request(publish), reply),
             Err(Unready::Refused(refusal)) => return reply.answer(Err(refusal)),
-            Err(Unready::Waits(publish)) => {
+            Err(Unready::Waits) => {
                 let earlier = std::mem::take(&mut burst.messages);
                 return self.parked.push(Parking::begin(
                     &self.broker,

@@ -122,18 +122,10 @@ impl Publisher {
     #[inline]
     fn check_and_push(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
         self.burst.belongs_to(request.owner());
-        if self.intake.is_none() {
-            return self.push(Checked::exempt(with_owner(request)), reply);
-        }
-        let owner = request.owner().cloned();
-        match Intake::check_now(self.intake.as_mut(), with_owner(request)) {
-            Ok(checked) => self.push(checked, reply),
+        match Intake::check_now(self.intake.as_mut(), request.request()) {
+            Ok(passed) => self.push(passed.for_request(with_owner(request)), reply),
             Err(Unready::Refused(refusal)) => refuse(reply, refusal),
-            Err(Unready::Waits(request)) => {
-                let request = match &owner {
-                    Some(owner) => Authorized::by_gate(request, owner),
-                    None => Authorized::internal(request),
-                };
+            Err(Unready::Waits) => {
                 let handed_over = self.hand_over();
                 Some(self.publish_after(handed_over, request, reply))
             }

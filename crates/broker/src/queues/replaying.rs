@@ -16,8 +16,10 @@ use liftbridge_queues::{
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
 
 use super::named_streams;
+use crate::PublishError;
 use crate::broker::QueueCalls;
 use crate::requests::{Fetch, FetchGoal, Fetched};
+use crate::schemas::Intake;
 use crate::streams::{LocalPartition, LocalStream};
 
 /// How long a call waits for letters that are on their way from the archive.
@@ -134,15 +136,15 @@ impl QueueCalls<'_> {
                 _ if !gone.contains(&offset) => found.replayed_count += 1,
                 Some(stream) => {
                     let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
-                    copies.push(
-                        self.publish_copy(
-                            &origin.stream,
-                            partition,
-                            revived(&letter.record, &self.copy_id(queue, &letter)),
-                            true,
-                        )
-                        .await,
-                    );
+                    let copy = revived(&letter.record, &self.copy_id(queue, &letter));
+                    // A letter that no longer fits the stream's schema stays, and must not hold up the others.
+                    if let Some(mut intake) = Intake::rehearsing(self.broker, &stream)
+                        && let Err(PublishError::Schema { .. }) = intake.rehearse(&copy).await
+                    {
+                        found.letters.push(letter);
+                        continue;
+                    }
+                    copies.push(self.publish_copy(&origin.stream, partition, copy, true).await);
                     found.published_count += 1;
                 }
                 None => {

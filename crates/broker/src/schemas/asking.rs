@@ -9,7 +9,7 @@ use liftbridge_schemas::{Answer, Bundle, Code, Found, RegistryError, Schema, Vie
 use liftbridge_types::{Offset, RegisteredSchema, SchemaName};
 use tokio::time::{Instant, sleep_until};
 
-use crate::admin::REGISTRY_SECONDS;
+use crate::admin::time_registry;
 use crate::broker::{Broker, SchemaCalls};
 use crate::schema_state::{Attempt, OutsideRegistry, RegistrySource};
 
@@ -99,7 +99,7 @@ impl<'a> SchemaCalls<'a> {
     async fn request<T>(self, request: BoxFuture<'_, Result<T, String>>) -> Result<T, String> {
         let (_turn, began) = (self.node.schemas.requests.acquire().await, Instant::now());
         let answer = request.await;
-        metrics::histogram!(REGISTRY_SECONDS).record(began.elapsed());
+        time_registry(began.elapsed());
         *self.node.schemas.outage.lock() = answer.as_ref().err().cloned();
         answer
     }
@@ -198,7 +198,13 @@ impl<'a> SchemaCalls<'a> {
         let schema = match (known, bundle) {
             (Some(schema), _) => Ok(schema),
             (None, Ok(bundle)) => {
-                self.compute(move || Ok(Arc::new(Schema::compile(&bundle)?))).await.map_err(|it| it.text)
+                let node = Arc::clone(self.node);
+                // Another request may compile it while this one waits for its turn.
+                let compile = move || {
+                    let known = node.schemas.known.lock().compiled(id);
+                    Ok(known.map_or_else(|| Schema::compile(&bundle).map(Arc::new), Ok)?)
+                };
+                self.compute(compile).await.map_err(|it| it.text)
             }
             (None, Err(reason)) => Err(reason),
         };

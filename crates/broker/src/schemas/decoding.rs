@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
-use liftbridge_commitlog::Record;
+use liftbridge_commitlog::{KAFKA_NULL_HEADER, Record};
 use liftbridge_schemas::{Answer, Decoded, Decoder, Find, Part, Stop, VALUE_ID_HEADER};
 use liftbridge_types::{SchemaName, TIME_TO_LIVE_HEADER};
 use tokio::time::Instant;
@@ -63,7 +63,8 @@ impl Decoding {
     /// The JSON of one of the messages, or why there is none. `None` for a tombstone.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
         let has = |name: &str| record.headers.iter().any(|header| header.name == name);
-        if record.value.is_empty() && (has(TIME_TO_LIVE_HEADER) || !has(VALUE_ID_HEADER)) {
+        let is_null = has(TIME_TO_LIVE_HEADER) && record.key.is_some() || has(KAFKA_NULL_HEADER);
+        if record.value.is_empty() && (is_null || !has(VALUE_ID_HEADER) && !self.decoder.is_plain()) {
             return None;
         }
         Some(self.decoder.decode(value_of(record), self).map_err(|stop| match stop {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
-use liftbridge_schemas::{Encoder, EncoderChoice, Judge, KEY_ID_HEADER, Part, Stop, VALUE_ID_HEADER};
+use liftbridge_schemas::{Encoder, EncoderChoice, Judge, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
 use liftbridge_types::{Message, SchemaName};
 use tokio::time::Instant;
 
@@ -45,12 +45,19 @@ impl<T> Checked<T> {
     }
 }
 
+impl Checked<()> {
+    /// Joins a verdict with the request that it is about.
+    pub(crate) fn for_request(self, request: Publish) -> Checked<Publish> {
+        Checked(request)
+    }
+}
+
 /// Why a message cannot go on now.
 #[derive(Debug)]
 pub(crate) enum Unready {
     Refused(PublishError),
     /// Its check has to wait: see [`Intake::check`].
-    Waits(Publish),
+    Waits,
 }
 
 /// Checks some messages in a row for one stream. It keeps the answers of the registry, so it should not live long.
@@ -77,8 +84,7 @@ pub(crate) struct Walk {
 impl SchemaCalls<'_> {
     /// Lets a door find bad messages before it publishes any. `None` if the stream has no checks.
     pub fn rehearsal(self, stream: &StreamOutline) -> Option<Intake> {
-        let stream = self.node.replicas.streams.get_by_id(stream.id)?;
-        Intake::of(self.broker, &stream).map(|intake| Intake { is_rehearsal: true, ..intake })
+        Intake::rehearsing(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?)
     }
 }
 
@@ -87,11 +93,16 @@ impl Intake {
     #[inline]
     pub(crate) fn of(broker: &Broker, stream: &LocalStream) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
-        Some(Self::with(rules, Lookups::new(broker, rules.only_counts)))
+        Some(Self::with(rules, Lookups::new(broker, rules.only_counts), Judge::hurried))
     }
 
-    fn with(rules: &Arc<SchemaRules>, lookups: Lookups) -> Self {
-        let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(Judge::new));
+    /// The same for messages that are checked again when they are published.
+    pub(crate) fn rehearsing(broker: &Broker, stream: &LocalStream) -> Option<Self> {
+        Self::of(broker, stream).map(|intake| Self { is_rehearsal: true, ..intake })
+    }
+
+    fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
+        let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(judge));
         Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false }
     }
 
@@ -105,12 +116,20 @@ impl Intake {
         self.key.is_some()
     }
 
-    /// The encoder for rows. `None` if values are not checked, or if a stream that only counts has no schema now.
+    /// The encoder for rows. `None` if values are not checked, or if a stream that only counts has no schema now. The
+    /// registry is asked for a later version unless that was done within `age_max`. If that fails, see [`Self::doubt`].
     ///
     /// # Errors
     /// When the registry has no such schema, or does not answer.
-    pub async fn encoder(&mut self, choice: &EncoderChoice) -> Result<Option<Encoder>, PublishError> {
+    pub async fn encoder(
+        &mut self,
+        choice: &EncoderChoice,
+        age_max: Duration,
+    ) -> Result<Option<Encoder>, PublishError> {
         let (Some(rule), deadline) = (self.rules.value.clone(), Instant::now() + PATIENCE) else { return Ok(None) };
+        if choice.version.is_none() {
+            self.lookups.refresh(choice.name(&rule), age_max, deadline).await;
+        }
         loop {
             let refusal = match Encoder::new(&rule, choice, &self.lookups) {
                 Ok(encoder) => return Ok(Some(encoder)),
@@ -123,8 +142,13 @@ impl Intake {
                     continue;
                 }
             };
-            return if self.rules.only_counts { Ok(None) } else { Err(refusal) };
+            return if self.rules.only_counts && *choice == EncoderChoice::default() { Ok(None) } else { Err(refusal) };
         }
+    }
+
+    /// Why the encoder may be outdated. A row that it cannot take must then get this, which clients repeat.
+    pub fn doubt(&self) -> Option<PublishError> {
+        self.lookups.any_failure().map(|reason| PublishError::SchemaUnknown { reason: reason.to_owned() })
     }
 
     /// Checks a message that is published later.
@@ -140,22 +164,17 @@ impl Intake {
 
     /// Checks a request, unless that would have to wait.
     #[inline]
-    pub(crate) fn check_now(intake: Option<&mut Self>, request: Publish) -> Result<Checked<Publish>, Unready> {
-        let Some(intake) = intake else { return Ok(Checked(request)) };
+    pub(crate) fn check_now(intake: Option<&mut Self>, request: &Publish) -> Result<Checked<()>, Unready> {
+        let Some(intake) = intake else { return Ok(Checked(())) };
         if intake.is_slow(request.payload_bytes()) {
-            return Err(Unready::Waits(request));
+            return Err(Unready::Waits);
         }
-        intake.check_inline(request)
-    }
-
-    /// The same, however large it is.
-    pub(crate) fn check_inline(&mut self, request: Publish) -> Result<Checked<Publish>, Unready> {
         let mut walk = Walk::default();
-        self.look_at_all(&mut walk, &request);
-        if !walk.is_final() {
-            return Err(Unready::Waits(request));
+        intake.look_at_all(&mut walk, request);
+        if !walk.is_final() || intake.has_left_out() {
+            return Err(Unready::Waits);
         }
-        self.count(&mut walk);
+        intake.count(&mut walk);
         walk.verdict(request).map_err(Unready::Refused)
     }
 
@@ -166,16 +185,16 @@ impl Intake {
         deadline: Option<Instant>,
     ) -> Result<Checked<Publish>, PublishError> {
         let Some(intake) = intake else { return Ok(Checked(request)) };
-        let request = match Self::check_now(Some(intake), request) {
-            Ok(checked) => return Ok(checked),
+        match Self::check_now(Some(intake), &request) {
+            Ok(passed) => return Ok(passed.for_request(request)),
             Err(Unready::Refused(refusal)) => return Err(refusal),
-            Err(Unready::Waits(request)) => request,
-        };
+            Err(Unready::Waits) => {}
+        }
         let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
         // Boxed, because every publish would carry the large future of this rare case.
         let running =
             intake.run(request.payload_bytes(), deadline, move |intake, walk| intake.look_at_all(walk, &copy));
-        Box::pin(running).await.1.verdict(request)
+        Ok(Box::pin(running).await.1.verdict(&request)?.for_request(request))
     }
 
     /// Checks a batch of so many bytes. `read` shows each of its messages to [`Self::look`].
@@ -192,7 +211,14 @@ impl Intake {
     }
 
     fn is_slow(&self, bytes: usize) -> bool {
-        bytes > INLINE_BYTES_MAX && [&self.rules.value, &self.rules.key].into_iter().flatten().any(|it| it.reads_all())
+        let reads_all = || [&self.rules.value, &self.rules.key].into_iter().flatten().any(|it| it.reads_all());
+        bytes > INLINE_BYTES_MAX && reads_all() || self.has_left_out()
+    }
+
+    /// Whether a schema is too costly for the runtime's threads. From then on, all is read on a blocking one.
+    #[inline]
+    fn has_left_out(&self) -> bool {
+        [&self.value, &self.key].into_iter().flatten().any(Judge::has_left_out)
     }
 
     /// Repeats `read` until it lacks no schema.
@@ -206,7 +232,7 @@ impl Intake {
             let mut walk = Walk::default();
             let result;
             if self.is_slow(bytes) {
-                let mut twin = Self::with(&self.rules, self.lookups.clone());
+                let mut twin = Self::with(&self.rules, self.lookups.clone(), Judge::new);
                 (result, read, walk) = match spawn_blocking(move || (read(&mut twin, &mut walk), read, walk)).await {
                     Ok(done) => done,
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -215,6 +241,9 @@ impl Intake {
                 };
             } else {
                 result = read(self, &mut walk);
+                if self.has_left_out() {
+                    continue;
+                }
             }
             if walk.is_final() {
                 self.count(&mut walk);
@@ -292,9 +321,9 @@ impl Walk {
         self.needs.is_empty() || !self.refused.is_empty()
     }
 
-    fn verdict(self, request: Publish) -> Result<Checked<Publish>, PublishError> {
+    fn verdict(self, request: &Publish) -> Result<Checked<()>, PublishError> {
         match self.refused.into_iter().next() {
-            None => Ok(Checked(request)),
+            None => Ok(Checked(())),
             Some(first @ RefusedMessage { refusal: PublishError::Schema { .. }, .. }) if request.rest.is_some() => {
                 Err(PublishError::Schema { reason: first.to_string() })
             }

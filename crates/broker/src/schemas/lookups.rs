@@ -49,6 +49,20 @@ impl Lookups {
         }
     }
 
+    /// Why some answer is missing, if one is.
+    pub(super) fn any_failure(&self) -> Option<&str> {
+        self.own.values().find_map(|answer| answer.as_ref().err().map(String::as_str))
+    }
+
+    /// Asks again, unless the server's answer is younger. An outside registry is asked once a second at most.
+    pub(super) async fn refresh(&mut self, name: SchemaName, age_max: Duration, deadline: Instant) {
+        let age_max = if self.broker.schemas().is_outside() { age_max.max(ASK_INTERVAL) } else { age_max };
+        let age = self.broker.node.schemas.known.lock().get(&name).map(|kept| kept.asked_at.elapsed());
+        if age.is_some_and(|age| age >= age_max) {
+            self.learn([name].into(), deadline).await;
+        }
+    }
+
     /// Waits for a better answer about each name, or for a [failure](Self::failure).
     pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, deadline: Instant) {
         let ask = async |name: SchemaName| {

@@ -27,7 +27,7 @@ const MEANINGFUL_HEADERS: [&[u8]; 5] = [
 ];
 const PREFIX: &str = "Kafka-";
 /// The value of [`KAFKA_NULL_HEADER`].
-const NULL_MARK: &str = "true";
+pub(super) const NULL_MARK: &str = "true";
 /// The size at which our records are split into several Kafka batches. Our batches can be larger than clients accept.
 const CONVERTED_BYTES_TARGET: usize = 1000 * 1000;
 /// What a record of a Kafka batch takes in our encoding besides its payload. An estimate.

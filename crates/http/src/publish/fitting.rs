@@ -1,6 +1,8 @@
 //! Fits the rows of one request to the stream's schema. It encodes rows of JSON, and finds other bad rows before they
 //! are published, so that their refusal has their line.
 
+use std::time::Duration;
+
 use liftbridge_broker::{Intake, PublishError, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, RowEncoder, RowFault};
 use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
@@ -14,6 +16,8 @@ use crate::refusal::Refusal;
 pub(super) struct Fitting {
     encoder: Option<Encoder>,
     only_counts: bool,
+    /// Why the encoder may not be the latest one. Then a bad row may be a good one of a later version.
+    doubt: Option<Refusal>,
     /// `None` if no row can be refused later.
     rehearsal: Option<Intake>,
 }
@@ -22,7 +26,9 @@ impl Fitting {
     pub(super) async fn new(caller: &Caller, stream: &StreamOutline, plan: &Plan) -> Result<Self, Refusal> {
         let (mut intake, layout) = (caller.broker.schemas().rehearsal(stream), &plan.options.layout);
         let encoder = match intake.as_mut().filter(|_| layout.format() != Format::Raw) {
-            Some(intake) => Box::pin(intake.encoder(&plan.schema)).await.map_err(|error| Refusal::from(&error))?,
+            Some(intake) => {
+                Box::pin(intake.encoder(&plan.schema, Duration::ZERO)).await.map_err(|error| Refusal::from(&error))?
+            }
             None => None,
         };
         let only_counts = intake.as_ref().is_some_and(Intake::only_counts);
@@ -31,9 +37,13 @@ impl Fitting {
                          see `liftbridge-admin streams alter --schema-check`";
             return Err(Refusal::bad_parameter(error));
         }
+        let doubt = intake.as_ref().and_then(Intake::doubt).filter(|_| !only_counts).map(|it| Refusal::from(&it));
+        if let Some(doubt) = doubt.as_ref().filter(|_| plan.drops_extra) {
+            return Err(doubt.clone());
+        }
         let encodes_all = encoder.is_some() && !matches!(layout, Layout::Json(json) if json.as_messages);
         let rehearsal = intake.filter(|intake| !only_counts && (!encodes_all || intake.checks_keys()));
-        Ok(Self { encoder, only_counts, rehearsal })
+        Ok(Self { encoder, only_counts, doubt, rehearsal })
     }
 
     pub(super) fn schema_id(&self) -> Option<i32> {
@@ -70,6 +80,9 @@ impl Fitting {
         parser: &mut Parser,
         row: &mut Result<(u32, Message), BadRow>,
     ) -> Result<(), Refusal> {
+        if let (Some(doubt), Err(_)) = (&self.doubt, &*row) {
+            return Err(doubt.clone());
+        }
         let (Some(intake), Ok((_, message))) = (&mut self.rehearsal, &*row) else { return Ok(()) };
         match Box::pin(intake.rehearse(message)).await {
             Ok(()) => {}

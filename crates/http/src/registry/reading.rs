@@ -1,5 +1,7 @@
 //! The calls that change nothing.
 
+use liftbridge_auth::Action;
+use liftbridge_gate::Need;
 use liftbridge_schemas::confluent::parse_guid;
 use liftbridge_schemas::{Code, Entry, Registration, RegistryError, View};
 use liftbridge_types::SchemaName;
@@ -11,9 +13,10 @@ use super::{Answer, Answered, no_such_call};
 /// The most bytes of schemas in one list.
 const LISTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-pub(super) fn cluster_id(call: &Call) -> Value {
+pub(super) fn cluster_id(call: &Call) -> Answered<Value> {
+    call.caller.ask(Need::on_cluster(Action::FetchMetadata)).map_err(RegistryError::from)?;
     let id = call.broker.cluster_id();
-    json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id })
+    Ok(json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id }))
 }
 
 /// The versions that the parameters of a list allow.

@@ -108,7 +108,7 @@ fn compatibility_follows_the_rules_of_resolution() {
     let cases: [(&str, &str, &str); _] = [
         (&field("'int','default':1"), &none, FITS),
         (&none, &int, FITS),
-        (&customer(&int), &customer(&none), "field `customer.a`: it has no default"),
+        (&customer(&int), &customer(&none), "field `customer.a` has no default"),
         (&record("{'name':'b','type':'int','aliases':['a']}"), &int, FITS),
         ("{'type':'record','name':'S','aliases':['R'],'fields':[]}", &none, FITS),
         ("{'type':'record','name':'S','fields':[]}", &none, "`S` cannot read `R`"),

@@ -33,9 +33,9 @@ struct Document {
 
 /// The subschemas that apply to one value: how many there are, and their longest chain.
 #[derive(Clone, Copy)]
-struct Applied {
-    count: usize,
-    height: usize,
+pub(super) struct Applied {
+    pub(super) count: usize,
+    pub(super) height: usize,
 }
 
 /// A schema within a document.
@@ -47,8 +47,8 @@ pub(super) struct Node<'a> {
 }
 
 impl Documents {
-    /// Also returns the longest chain of subschemas that apply to one value.
-    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, usize), InvalidSchema> {
+    /// Also returns the most subschemas that apply to one value.
+    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, Applied), InvalidSchema> {
         let parse = |Import { name, text }| {
             let (value, mut named) = (serde_json::from_str(text).map_err(Misfit::no_json)?, BTreeMap::new());
             find_names(&value, &mut Vec::new(), &mut named)?;
@@ -57,10 +57,13 @@ impl Documents {
         let all = std::iter::once(Import { name: "", text }).chain(imports.iter().copied());
         let documents = Self(all.map(parse).collect::<Result<_, _>>().map_err(InvalidSchema::new)?);
         let mut counts = BTreeMap::new();
-        for document in documents.0.iter() {
-            Node { documents: &documents, document, value: &document.value }.check_all_applied(&mut counts)?;
-        }
-        Ok((documents, counts.values().map(|it| it.height).max().unwrap_or(1)))
+        documents.roots().try_for_each(|root| root.check_all_applied(&mut counts))?;
+        let most = |of: fn(&Applied) -> usize| counts.values().map(of).max().unwrap_or(1);
+        Ok((documents, Applied { count: most(|it| it.count), height: most(|it| it.height) }))
+    }
+
+    pub(super) fn roots(&self) -> impl Iterator<Item = Node<'_>> {
+        self.0.iter().map(|document| Node { documents: self, document, value: &document.value })
     }
 
     pub(super) fn root(&self) -> Node<'_> {

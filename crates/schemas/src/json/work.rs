@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::documents::Node;
 use crate::input::Items;
 use crate::limits::DEPTH_MAX;
-use crate::misfit::Misfit;
+use crate::misfit::{InvalidSchema, Misfit};
 
 /// The most subschemas that a check may be within at once. Each takes some of the stack.
 const OPEN_SCHEMAS_MAX: usize = 1000;
@@ -14,8 +14,32 @@ const SEARCH_DEPTH_MAX: usize = 300;
 const SEARCH_STEPS_MAX: usize = 100_000;
 
 /// The deepest value for a schema in which so many subschemas for one value name each other in a row.
-pub(super) fn depth_max(chain_length: usize) -> usize {
-    (OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX)
+pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
+    let depth = Some((OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX)).filter(|depth| *depth > 0);
+    depth
+        .ok_or_else(|| InvalidSchema::new("too many references use an `$id`, an anchor or `$dynamicRef`: use pointers"))
+}
+
+/// Whether an object in this JSON has a name twice. Readers differ in the member that they take.
+pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
+    let (mut colons, mut is_in_text, mut bytes) = (0, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_text = !is_in_text,
+            b'\\' => _ = bytes.next(),
+            b':' if !is_in_text => colons += 1,
+            _ => {}
+        }
+    }
+    colons != member_count(parsed)
+}
+
+fn member_count(value: &Value) -> usize {
+    match value {
+        Value::Array(all) => all.iter().map(member_count).sum(),
+        Value::Object(members) => members.len() + members.values().map(member_count).sum::<usize>(),
+        _ => 0,
+    }
 }
 
 pub(super) fn check_size(value: &Value, depth: usize, depth_max: usize, items: &mut Items) -> Result<(), Misfit> {

@@ -8,8 +8,8 @@ use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 
 use super::Protobuf;
 use crate::input::{Input, Items};
+use crate::language::RecordType;
 use crate::misfit::Misfit;
-use crate::schema::RecordType;
 
 /// The wire types.
 const VARINT: u64 = 0;

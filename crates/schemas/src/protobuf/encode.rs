@@ -8,10 +8,10 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 
 use super::Protobuf;
+use crate::language::RecordType;
 use crate::misfit::Misfit;
 use crate::numbers::{float, integer};
 use crate::row::{Cell, Member, RowRules, given_twice};
-use crate::schema::RecordType;
 
 const GOOGLE: &str = "google.protobuf";
 

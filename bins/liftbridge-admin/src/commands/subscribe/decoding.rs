@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_client::{Client, ReceivedMessage};
+use liftbridge_commitlog::KAFKA_NULL_HEADER;
 use liftbridge_schemas::{Decoded, Decoder, Part, PartRule, VALUE_ID_HEADER};
 use liftbridge_types::TIME_TO_LIVE_HEADER;
 
@@ -24,7 +25,9 @@ impl Decoding {
     /// The JSON of a message, or why there is none. `None` for a tombstone.
     pub(super) async fn decode(&mut self, message: &ReceivedMessage) -> Option<Result<Decoded, String>> {
         let header = message.headers.get(VALUE_ID_HEADER).map(AsRef::as_ref);
-        if message.value.is_empty() && (header.is_none() || message.headers.contains_key(TIME_TO_LIVE_HEADER)) {
+        let has = |name: &str| message.headers.contains_key(name);
+        let is_null = has(TIME_TO_LIVE_HEADER) && message.key.is_some() || has(KAFKA_NULL_HEADER);
+        if message.value.is_empty() && (is_null || header.is_none() && !self.decoder.is_plain()) {
             return None;
         }
         let value = Part { bytes: &message.value, header };

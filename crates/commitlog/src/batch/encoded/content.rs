@@ -68,12 +68,20 @@ impl<'a> Content<'a> {
         }
     }
 
-    /// Whether it has no value: Kafka's null, or an empty value with a time to live.
+    /// Whether it has no value: Kafka's consumers get null for it.
     #[inline]
     pub fn is_tombstone(self) -> bool {
         match self.encoding {
             Encoding::Kafka(record) => record.value.is_none(),
-            _ => self.value().is_empty() && self.header(liftbridge_types::TIME_TO_LIVE_HEADER.as_bytes()).is_some(),
+            _ => {
+                let removes_key =
+                    || self.key().is_some() && self.header(liftbridge_types::TIME_TO_LIVE_HEADER.as_bytes()).is_some();
+                let copies_null = || {
+                    self.last_header(crate::KAFKA_NULL_HEADER.as_bytes())
+                        == Some(crate::batch::kafka_body::NULL_MARK.as_bytes())
+                };
+                self.value().is_empty() && (removes_key() || copies_null())
+            }
         }
     }
 

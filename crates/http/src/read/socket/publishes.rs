@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
+use liftbridge_broker::{Acked, Duplicate, PublishError, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
 use liftbridge_gate::{Delay, Pass};
 use liftbridge_ingest_formats::JsonMessage;
 use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
@@ -26,6 +27,8 @@ use crate::refusal::{Code, Refusal};
 
 /// How many publishes may wait for their answer. At this limit the server reads no more frames.
 const WINDOW_MESSAGES: usize = 4096;
+/// The registry is not asked for each message whether there is a later version.
+const SCHEMA_AGE_MAX: Duration = Duration::from_secs(1);
 /// The longest id, as JSON. The server keeps it until the answer leaves.
 const ID_BYTES_MAX: usize = 256;
 
@@ -34,6 +37,8 @@ const ID_BYTES_MAX: usize = 256;
 struct Encoding {
     encoder: Option<Encoder>,
     only_counts: bool,
+    /// Why it may not be the latest one.
+    doubt: Option<PublishError>,
 }
 
 /// A message whose schema is being looked up.
@@ -106,8 +111,11 @@ impl<'a> Publishes<'a> {
             return self.add_with(json, Ok(Encoding::default()));
         };
         let mut encoding = Box::pin(async move {
-            let encoder = intake.encoder(&EncoderChoice::default()).await.map_err(|error| Refusal::from(&error))?;
-            Ok(Encoding { encoder, only_counts: intake.only_counts() })
+            let encoder = intake
+                .encoder(&EncoderChoice::default(), SCHEMA_AGE_MAX)
+                .await
+                .map_err(|error| Refusal::from(&error))?;
+            Ok(Encoding { encoder, only_counts: intake.only_counts(), doubt: intake.doubt() })
         });
         match encoding.as_mut().now_or_never() {
             Some(encoding) => self.add_with(json, encoding),
@@ -200,6 +208,7 @@ impl<'a> Publishes<'a> {
             match encoder.encode(&message.value, &mut message.headers, RowRules::default()) {
                 Ok(value) => message.value = value.into(),
                 Err(_) if encoding.only_counts => {}
+                Err(_) if let Some(doubt) = &encoding.doubt => return Err(doubt.into()),
                 Err(misfit) => return Err(bad(misfit.under(format_args!("schema {}", encoder.id())))),
             }
         }

@@ -64,10 +64,13 @@ fn a_rule_for_content_sees_the_same_in_every_encoding() {
         let mut seen = Vec::new();
         read(&mut |_, it| seen.push([it.key().unwrap(), it.header(b"h").unwrap(), it.value()].concat()));
         assert_eq!(seen, [&b"k1a"[..], b"k1too long", b"k1longer still"]);
-        let checked = ContentRules { bytes_max: 4 }.check_each(|inspect| {
-            read(inspect);
-            Ok(())
-        });
+        let checked = ContentRules { bytes_max: 4 }.check_each(
+            |_, _| {},
+            |inspect| {
+                read(inspect);
+                Ok(())
+            },
+        );
         assert_eq!(checked, Err(RefusedMessage { index: 1, refusal: PublishError::TooLarge { bytes: 11, limit: 4 } }));
     }
 }

@@ -1,0 +1,137 @@
+//! What a schema may cost, judged by its text before it is compiled.
+
+use serde_json::Value;
+
+use super::documents::Node;
+use crate::misfit::InvalidSchema;
+
+/// The most patterns, the memory that they share, and the most for one of them.
+const PATTERNS_MAX: usize = 1000;
+const PATTERNS_BYTES_MAX: usize = 32 * 1024 * 1024;
+const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+/// An estimate for a pattern without classes of Unicode.
+const SIMPLE_PATTERN_BYTES: usize = 16 * 1024;
+
+/// Counts over all documents. They err on the high side, because examples look like schemas.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    patterns: usize,
+    unicode_patterns: usize,
+    /// Whether a pattern needs the engine that backtracks.
+    pub(super) backtracks: bool,
+    references: usize,
+    /// The references that `jsonschema` may follow to another place than we do.
+    doubtful_references: usize,
+    /// An `$id` within a document changes the meaning of each reference below it.
+    has_inner_id: bool,
+    /// The subschemas that apply to the value of their parent.
+    in_place: usize,
+}
+
+impl Survey {
+    pub(super) fn of<'a>(roots: impl Iterator<Item = Node<'a>>) -> Result<Self, InvalidSchema> {
+        let mut survey = Self::default();
+        roots.for_each(|root| survey.add(root, true));
+        if survey.patterns > PATTERNS_MAX {
+            return Err(InvalidSchema::new(format_args!("it has more than {PATTERNS_MAX} patterns")));
+        }
+        Ok(survey)
+    }
+
+    fn add(&mut self, node: Node<'_>, is_root: bool) {
+        let text = |keyword: &str| node.value.get(keyword).and_then(Value::as_str);
+        let names = node.get("patternProperties").into_iter().flat_map(Node::members).map(|(name, _)| name);
+        for pattern in text("pattern").into_iter().chain(names) {
+            let escapes =
+                |is_it: fn(u8) -> bool| pattern.as_bytes().windows(2).any(|it| it[0] == b'\\' && is_it(it[1]));
+            self.patterns += 1;
+            self.unicode_patterns += usize::from(escapes(|letter| matches!(letter, b'p' | b'P')));
+            self.backtracks |= escapes(|letter| matches!(letter, b'1'..=b'9' | b'k' | b'b' | b'B'))
+                || pattern.split("(?").skip(1).any(|rest| !rest.starts_with(':'));
+        }
+        let is_pointer =
+            |reference: &str| reference.split_once('#').is_none_or(|(_, it)| it.is_empty() || it.starts_with('/'));
+        let unfollowed = text("$ref").filter(|it| !is_pointer(it) || node.target().is_none());
+        let doubtful = [unfollowed, text("$dynamicRef"), text("$recursiveRef")].iter().flatten().count();
+        self.doubtful_references += doubtful;
+        self.references += doubtful.max(text("$ref").is_some().into());
+        self.in_place += doubtful + node.in_place().count();
+        self.has_inner_id |= !is_root && text("$id").or(text("id")).is_some_and(|id| !id.starts_with('#'));
+        let items = node.value.as_array().into_iter().flatten().map(|item| node.within(item));
+        node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner, false));
+    }
+
+    fn unknown_references(&self) -> usize {
+        if self.has_inner_id { self.references } else { self.doubtful_references }
+    }
+
+    pub(super) fn has_unknown_references(&self) -> bool {
+        self.unknown_references() > 0
+    }
+
+    /// The most subschemas for one value that can name each other in a row. `known` is the longest row that we can
+    /// follow. Each other reference may begin another one.
+    pub(super) fn chain_length(&self, known: usize) -> usize {
+        (known * (self.unknown_references() + 1)).min(self.in_place + 1).max(known)
+    }
+
+    /// The most bytes of one compiled pattern.
+    pub(super) fn pattern_bytes_max(&self) -> usize {
+        (PATTERNS_BYTES_MAX / self.patterns.max(1)).min(PATTERN_BYTES_MAX)
+    }
+
+    /// An estimate for all patterns.
+    pub(super) fn pattern_bytes(&self) -> usize {
+        self.patterns * SIMPLE_PATTERN_BYTES + self.unicode_patterns * self.pattern_bytes_max()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::SchemaType::Json;
+
+    use crate::testing::{bounded, check, compile, joined, nested, schema};
+
+    /// Definitions that name each other by `$id` in a ring. Only the last one goes into the value.
+    fn ring(keyword: &str, length: usize) -> String {
+        let next = |number: usize| format!("{{'{keyword}':'https://s.example/{number}.json'}}");
+        let step = |it: usize| format!("'{it}':{{'$id':'{it}.json','anyOf':[{},{{'type':'null'}}]}}", next(it + 1));
+        let (steps, last) = (joined(length, ",", step), format!("'end':{{'$id':'{length}.json','items':{}}}", next(0)));
+        let head = "'$schema':'https://json-schema.org/draft/2020-12/schema','$id':'https://s.example/root.json'";
+        format!("{{{head},'$defs':{{{steps},{last}}},'allOf':[{}]}}", next(0))
+    }
+
+    #[test]
+    fn references_that_we_cannot_follow_do_not_overflow_the_stack() {
+        bounded(|| {
+            for keyword in ["$ref", "$dynamicRef"] {
+                let refused = compile(Json, &ring(keyword, 600), &[]).map(drop).unwrap_err();
+                assert!(check(&schema(Json, &ring(keyword, 490)), b"[[]]").is_ok());
+                assert!(refused.to_string().contains("use pointers"), "{refused}");
+                let shorter = schema(Json, &ring(keyword, 40));
+                assert!(shorter.is_costly && check(&shorter, b"[[]]").is_ok());
+                let too_deep = check(&shorter, nested("[", "", "]", 99).as_bytes()).unwrap_err();
+                assert!(too_deep.to_string().contains("takes values up to"), "{too_deep}");
+            }
+        });
+    }
+
+    #[test]
+    fn patterns_share_their_memory_and_count_for_the_cache() {
+        let with = |count, pattern: &str| {
+            let properties = joined(count, ",", |it| format!("'p{it}':{{'pattern':'{pattern}x{it}'}}"));
+            compile(Json, &format!("{{'properties':{{{properties}}}}}"), &[])
+        };
+        assert!(with(1001, "a").unwrap_err().to_string().contains("more than 1000 patterns"));
+        assert!(with(150, r"\\p{L}{20}").is_err());
+        assert!(with(1, r"\\p{L}").unwrap().memory_bytes() > 1024 * 1024);
+        assert_eq!(["(?:a)", "(?=a)"].map(|pattern| with(1, pattern).unwrap().is_costly), [false, true]);
+    }
+
+    #[test]
+    fn a_name_may_not_come_twice_in_an_object() {
+        let any = schema(Json, "{}");
+        assert!(check(&any, br#"{"a:":"\":","b":[{"a:":1}]}"#).is_ok());
+        assert!(check(&any, br#"[{"id":"bad","id":1}]"#).unwrap_err().to_string().contains("the same name"));
+    }
+}

@@ -143,6 +143,25 @@ async fn the_queues_of_level_13_go_on_where_they_were() {
     assert_eq!(work("mail", "1").await, "later 1\n");
 }
 
+#[tokio::test]
+async fn the_registry_and_the_checks_of_level_14_go_on() {
+    let directory = TempDir::new().unwrap();
+    let (data, file) = (directory.path().join("data"), directory.path().join("new.avsc"));
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/schemas-v14"), &data);
+    let server = Server::start(&data).await;
+    let run = async |line: &str| admin(&server, &Vec::from_iter(line.split(' '))).await.succeeded();
+    let subjects = run("schemas list").await;
+    let expected = "SUBJECT VERSIONS DELETED address 1 - orders-value 2 1 parcels-value 1 - settings 1 -";
+    assert_eq!(Vec::from_iter(subjects.split_whitespace()).join(" "), expected);
+    assert!(run("schemas get parcels-value").await.contains("message Parcel"));
+    assert!(run("schemas config orders-value").await.contains("FULL"));
+    assert!(run("schemas mode settings").await.contains("READONLY"));
+    assert_eq!(run("subscribe orders --decode --values").await, "{\"id\":7,\"zip\":\"01234\"}\n");
+    assert!(run("streams describe orders").await.contains("full"));
+    std::fs::write(&file, r#""long""#).unwrap();
+    assert!(run(&format!("schemas put new {}", file.display())).await.contains("id 7,"));
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {

@@ -25,7 +25,7 @@ const VALUE: Bytes = Bytes::from_static(&[7; 256]);
 /// Idempotent publishing may cost 3 %.
 const PROMISED: Option<Bound> = Some(Bound::AtLeast(0.97));
 /// How many acks of a `StreamProducer` are kept before the oldest one is awaited. Its memory is full before that.
-const BATCH_ACKS_MAX: usize = 500_000;
+pub(crate) const BATCH_ACKS_MAX: usize = 500_000;
 /// How many messages are sent between two looks at the clock.
 const BURST: u64 = 256;
 
@@ -124,7 +124,7 @@ async fn rate_in_new_stream(builder: ClientBuilder, way: Way, mark: Mark, time: 
 
 /// Hands messages to `publish` for this time, and awaits all their acks. Returns the messages per second. The first
 /// message is not timed, because it opens the call and gets the producer id.
-async fn rate_of<Taken, Acked, Ack>(
+pub(crate) async fn rate_of<Taken, Acked, Ack>(
     publish: impl Fn(u64) -> Taken,
     acks_max: usize,
     time: Duration,

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
     measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_log, measure_misbehaving, measure_nats,
-    measure_publish, measure_queues, measure_stored_forms, measure_subjects, measure_versus,
+    measure_publish, measure_queues, measure_schemas, measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -26,6 +26,8 @@ enum Group {
     Idempotence,
     /// A member of a queue beside a subscription, and a publisher beside idle queues.
     Queues,
+    /// Streams that check messages against a schema beside one that does not.
+    Schemas,
     /// Messages on subjects beside messages to partitions.
     Subjects,
     /// Cursors beside messages.
@@ -115,6 +117,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Forms => measure_stored_forms(&scale)?,
                 Group::Publish => measure_publish(&scale)?,
                 Group::Queues => measure_queues(&scale)?,
+                Group::Schemas => measure_schemas(&scale)?,
                 Group::Idempotence => measure_idempotence(&scale)?,
                 Group::Subjects => measure_subjects(&scale)?,
                 Group::Cursors => measure_cursors(&scale)?,

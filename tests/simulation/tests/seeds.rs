@@ -91,6 +91,10 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
         ("dead letters", 50),
         ("retries that were timed", 10),
         ("queues drained", 5),
+        ("schemas registered", 30),
+        ("schemas refused", 3),
+        ("answers about schemas", 30),
+        ("checked messages", 30),
         ("settled groups of Kafka's", 4),
     ];
     for (name, least) in reached {

@@ -22,6 +22,7 @@ pub(super) mod producers;
 mod queues;
 mod readers;
 mod replicas;
+mod schemas;
 mod transactions;
 mod watermark;
 
@@ -51,6 +52,7 @@ pub(super) use processed::Processed;
 pub(super) use queues::{Exchange, Given, QueuedMessages, RETRY, TRIES};
 pub(super) use readers::ReadMessages;
 pub(super) use replicas::Replicas;
+pub(super) use schemas::{Draft, FLEETING, SUBJECTS, Sample, Schemas, Version};
 pub(super) use transactions::Transactions;
 pub(super) use watermark::Watermarks;
 

@@ -7,6 +7,7 @@ mod kafka;
 mod publishing;
 mod queueing;
 mod reading;
+mod registering;
 mod replicas;
 mod transacting;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_broker::calls::{Answer, Call};
 use liftbridge_broker::{
-    CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishOutcome, QueuePartition, SettleResult,
+    CursorError, FoundCursor, Join, JoinAnswer, Publish, PublishError, PublishOutcome, QueuePartition, SettleResult,
 };
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat;
 use liftbridge_metadata_raft::{Applied, ProposalOutcome};
@@ -15,7 +15,7 @@ use liftbridge_queues::Verdict;
 use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
-use super::checkers::Given;
+use super::checkers::{Given, Sample, Version};
 use super::parcel::Receipt;
 use super::transactor::Acted;
 
@@ -54,13 +54,16 @@ pub(super) const QUEUES: &str = "__queues";
 /// How many messages of a partition may be open in that queue.
 pub(super) const OPEN_MAX: u64 = 12;
 
+/// The stream whose messages are checked against a schema.
+pub(super) const CHECKED: &str = "checked";
+
 pub(super) fn is_output(name: &str) -> bool {
     matches!(name, OUTPUT | COMPACTED_OUTPUT)
 }
 
-/// Whether the stream with this name belongs to the servers, the transactional producers or the queue.
+/// Whether the stream with this name belongs to the servers, the transactional producers, the queue or the registry.
 pub(super) fn is_reserved(name: &str) -> bool {
-    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS
+    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS || name == CHECKED
 }
 
 /// The broker id of a server.
@@ -135,6 +138,16 @@ pub(super) enum QueueTold {
     Taken { sent_at: Duration, given: Vec<Given> },
     Settled { sent_at: Duration, given: Given, verdict: Verdict, result: SettleResult },
     Described(Vec<QueuePartition>),
+}
+
+/// The answer to a request about schemas, or to messages for the checked stream.
+#[derive(Debug)]
+pub(super) enum SchemaTold {
+    Registered(Version),
+    Incompatible,
+    Found { id: i32, text: Option<String> },
+    Listed { server: u64, sent_at: Duration, versions: Vec<Version> },
+    Published(Vec<(Sample, Result<Offset, PublishError>)>),
 }
 
 /// Records that a reader has got, who asked for those from `from` on.
@@ -233,6 +246,7 @@ pub(super) enum Said {
     Read(Read),
     Archived(Archived),
     Queue(QueueTold),
+    Schema(SchemaTold),
     /// To a client of Kafka's: the partition does not have this offset.
     OutOfRange {
         partition: PartitionKey,

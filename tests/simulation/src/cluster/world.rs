@@ -21,6 +21,7 @@ mod queue_judging;
 mod queueing;
 mod readers;
 mod reading;
+mod registering;
 mod set_back;
 mod transacting;
 mod transaction_judging;
@@ -41,7 +42,7 @@ use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
     AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPlace,
     Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages, ReadMessages,
-    Replicas, Transactions, Watermarks,
+    Replicas, Schemas, Transactions, Watermarks,
 };
 use super::consumer::Consumer;
 use super::network::Network;
@@ -56,6 +57,7 @@ use members::Members;
 use producers::Producers;
 use queueing::Queueing;
 use reading::Question;
+use registering::Registering;
 use transacting::Transacting;
 use upgrade::Upgrade;
 
@@ -98,6 +100,7 @@ struct Rules {
     queued: QueuedMessages,
     readers: ReadMessages,
     replicas: Replicas,
+    schemas: Schemas,
     sent: SentMessages,
     tables: Tables,
     transactions: Transactions,
@@ -151,6 +154,7 @@ pub(super) struct World {
     members: Members,
     producers: Producers,
     queueing: Queueing,
+    registering: Registering,
     transacting: Transacting,
     /// Partitions with records that could not be read when a server first showed them as committed.
     unseen: BTreeSet<PartitionKey>,
@@ -219,6 +223,7 @@ impl World {
             members: Members::of_seed(seed),
             producers: Producers::default(),
             queueing: Queueing::of_seed(seed),
+            registering: Registering::of_seed(seed),
             transacting: Transacting::of_seed(seed),
             unseen: BTreeSet::new(),
             trimmed: BTreeMap::new(),
@@ -252,6 +257,9 @@ impl World {
         self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
         if self.transacting.is_on() || self.queueing.is_on {
             self.begin_transacting()?;
+        }
+        if self.registering.is_on {
+            self.create_checked_stream()?;
         }
         (0..2).try_for_each(|_| self.create().map(drop))
     }
@@ -305,6 +313,7 @@ impl World {
         self.let_members_work()?;
         self.let_transactors_work()?;
         self.let_queue_work()?;
+        self.use_registry()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
         }

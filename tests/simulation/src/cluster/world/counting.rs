@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use liftbridge_types::internal_streams::SCHEMAS;
+
 use super::World;
 use crate::cluster::excuse::Excuse;
 use crate::cluster::words::{PartitionKey, QUEUES, TRANSACTIONS};
@@ -30,12 +32,12 @@ impl World {
         self.excuses(Excuse::GivenUp, self.given_up.contains(&partition))
     }
 
-    /// Whether a partition of the servers' own streams was given up, other than one for transactions or queues.
+    /// Whether a partition of the servers' own streams was given up, except for transactions, queues or schemas.
     pub(super) fn has_given_up_positions(&self) -> bool {
         let mut streams = self.given_up.iter().map(|key| self.stream_of(*key));
         self.excuses(
             Excuse::GivenUp,
-            streams.any(|name| name.starts_with("__") && ![TRANSACTIONS, QUEUES].contains(&name)),
+            streams.any(|name| name.starts_with("__") && ![TRANSACTIONS, QUEUES, SCHEMAS.name].contains(&name)),
         )
     }
 

@@ -60,6 +60,10 @@ impl World {
             self.drain_queue()?;
             self.become_well()?;
         }
+        if self.registering.is_on {
+            self.list_versions_everywhere()?;
+            self.become_well()?;
+        }
         self.check_upgraded()?;
         self.check_end()
     }

@@ -11,7 +11,8 @@ use crate::cluster::excuse::Excuse;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
 use crate::cluster::words::{
-    ACTIVITY, CURSORS, DEAD_LETTERS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS, is_output, is_reserved,
+    ACTIVITY, CHECKED, CURSORS, DEAD_LETTERS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS, is_output,
+    is_reserved,
 };
 use crate::read_back::{ReadBack, read};
 
@@ -25,6 +26,7 @@ impl World {
             Said::Position { least, found } => self.on_position(least, found),
             Said::Read(read) if is_output(self.stream_of(read.partition)) => self.on_output_read(&read),
             Said::Read(read) => self.on_read(&read),
+            Said::Schema(told) => self.on_schema_told(told),
             Said::Queue(told) => self.on_queue_told(told),
             Said::Archived(block) => self.on_archived(&block),
             Said::Heard { request, response, coordinator } => self.on_heard(request, response, coordinator),
@@ -126,6 +128,7 @@ impl World {
                 Some(CURSORS) => self.on_cursor_stored(&seen)?,
                 Some(TRANSACTIONS) => self.on_name_stored(partition, &seen)?,
                 Some(QUEUES) => self.on_queue_state_stored(&seen)?,
+                Some(CHECKED) => crate::cluster::checkers::Schemas::on_stored(&seen.value)?,
                 Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 _ => {}

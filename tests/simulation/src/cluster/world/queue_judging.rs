@@ -25,7 +25,7 @@ impl World {
             || self.has_given_up_transactions()
     }
 
-    fn has_rot_in(&self, stream: &str) -> bool {
+    pub(super) fn has_rot_in(&self, stream: &str) -> bool {
         self.excuses(Excuse::Rot, self.transacting.rotted.iter().any(|(_, key)| self.stream_of(*key) == stream))
     }
 

@@ -46,6 +46,7 @@ func main() {
 	run("Append", appendBatch)
 	run("Subscribe, beside a subscription with protobuf", subscribe)
 	run("Read", read)
+	run("a check against a schema, also with the Go client", publishChecked)
 	run("no other call", otherCall)
 }
 

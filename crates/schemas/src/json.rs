@@ -80,7 +80,7 @@ impl JsonSchema {
     pub(crate) fn check(&self, text: &[u8]) -> Result<(), Misfit> {
         let value: Value = serde_json::from_slice(text).map_err(Misfit::no_json)?;
         if work::repeats_name(text, &value) {
-            return Err(Misfit::new("an object has two members with the same name"));
+            return Err(Misfit::new("an object has two members with the same name, or a reserved name"));
         }
         work::check_size(&value, 0, self.depth_max, &mut Items::default())?;
         if self.validator.is_valid(&value) {

@@ -8,6 +8,7 @@
 use std::net::TcpListener;
 use std::path::Path;
 
+use liftbridge_client::{CheckChanges, Client, NewSchema, NewStream, SchemaCheck, SchemaDefinition, SchemaType};
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::nats::NatsServer;
 use liftbridge_tests::server::{Options, Server, command};
@@ -33,6 +34,9 @@ async fn main() {
         .with_config(format!("limits.subscriptions: {SUBSCRIPTIONS_MAX}"));
     for (name, package) in [("alone", "."), ("flatbuffers", "./flatbuffers")] {
         let server = Server::start_with(&folder.path().join(name), &options).await;
+        if name == "flatbuffers" {
+            create_checked_stream(&server).await;
+        }
         run(go(package).env("LIFTBRIDGE_ADDRESS", server.grpc.to_string())).await;
     }
     from_the_first_moment(folder.path()).await;
@@ -44,6 +48,17 @@ async fn main() {
         let address = server.nats.map_or_else(|| nats.address.clone(), |own| own.to_string());
         run(go("./nats").env("LIFTBRIDGE_ADDRESS", server.grpc.to_string()).env("NATS_ADDRESS", address)).await;
     }
+}
+
+/// The Go client has no call for this.
+async fn create_checked_stream(server: &Server) {
+    let text = r#"{"type": "record", "name": "Order", "fields": [
+        {"name": "zip", "type": "string"}, {"name": "count", "type": "int"}]}"#;
+    let client = Client::builder([server.grpc.to_string()]).connect().await.expect("the server is ready");
+    let schema = NewSchema::new("checked-value", SchemaDefinition::new(SchemaType::Avro, text));
+    client.register_schema(schema).await.expect("the schema is valid");
+    let checks = CheckChanges::new().check(SchemaCheck::Full);
+    client.create_checked_stream(NewStream::new("checked"), checks).await.expect("the name is free");
 }
 
 /// The Go program kills the servers itself.

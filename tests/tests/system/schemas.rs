@@ -82,15 +82,19 @@ impl Shop {
         self.json(format!("subscribe {stream} --decode --values")).await
     }
 
-    /// Returns the whole answer.
     async fn post(&self, path: &str, body: &str) -> String {
-        let (host, length) = (self.server.http, body.len());
-        let head = format!("POST {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {length}");
-        let (mut stream, mut answer) = (TcpStream::connect(host).await.unwrap(), String::new());
-        stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
-        within("an HTTP answer", stream.read_to_string(&mut answer)).await.unwrap();
-        answer
+        post(&self.server, path, body).await
     }
+}
+
+/// Returns the whole answer.
+async fn post(server: &Server, path: &str, body: &str) -> String {
+    let (host, length) = (server.http, body.len());
+    let head = format!("POST {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {length}");
+    let (mut stream, mut answer) = (TcpStream::connect(host).await.unwrap(), String::new());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+    within("an HTTP answer", stream.read_to_string(&mut answer)).await.unwrap();
+    answer
 }
 
 async fn client_of(server: &Server) -> Client {
@@ -265,4 +269,30 @@ async fn an_id_that_one_server_has_given_is_at_once_known_on_the_others() {
             assert_eq!(client.schema(&SchemaName::Latest(name.clone())).await.unwrap().id, id);
         }
     }
+}
+
+#[tokio::test]
+async fn rows_are_encoded_by_a_version_that_another_server_has_just_taken() {
+    let cluster = Cluster::start(3, &Options::default()).await;
+    let client = client_of(cluster.members[0].running()).await;
+    client.create_checked_stream(NewStream::new("orders"), CheckChanges::new().check(SchemaCheck::Id)).await.unwrap();
+    for number in 0..6 {
+        let field = format!(r#"}}, {{"name": "new{number}", "type": "int", "default": 0}}]}}"#);
+        let definition = SchemaDefinition::new(SchemaType::Avro, ORDER.replace("}]}", &field));
+        let id = client.register_schema(NewSchema::new("orders-value", definition)).await.unwrap().id;
+        for member in &cluster.members {
+            let body = format!("zip,count,new{number}\na,1,2\n");
+            let answer = post(member.running(), "/v1/streams/orders/publish/csv?extra=drop", &body).await;
+            assert!(answer.contains(&format!(r#""schema_id":{id}"#)), "{answer}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_empty_value_passes_only_as_a_tombstone() {
+    let shop = Shop::with_orders().await;
+    let answer = shop.post("/v1/streams/orders/publish/raw?ttl=1h", "").await;
+    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let answer = shop.post("/v1/streams/orders/publish/json?as=messages&ttl=1h", r#"{"key":"k","value":""}"#).await;
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }

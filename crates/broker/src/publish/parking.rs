@@ -28,6 +28,8 @@ pub(super) struct Parking {
     /// `None` once the task has ended.
     messages: Mutex<Option<Vec<(Publish, PublishReply)>>>,
     bytes: watch::Sender<usize>,
+    /// Whether the task has been waiting for the registry for a while.
+    is_stalled: watch::Sender<bool>,
 }
 
 impl Parking {
@@ -41,8 +43,15 @@ impl Parking {
     ) -> Arc<Self> {
         let (bytes, messages) =
             (watch::Sender::new(cost_bytes(first.0.payload_bytes())), Mutex::new(Some(vec![first])));
-        let parking =
-            Arc::new(Self { partition: Arc::clone(partition), under, owner: owner.cloned(), messages, bytes });
+        let is_stalled = watch::Sender::new(false);
+        let parking = Arc::new(Self {
+            partition: Arc::clone(partition),
+            under,
+            owner: owner.cloned(),
+            messages,
+            bytes,
+            is_stalled,
+        });
         broker.node.runtime.spawn(Arc::clone(&parking).run(broker.clone(), earlier));
         parking
     }
@@ -51,8 +60,7 @@ impl Parking {
     pub(super) fn add(&self, request: Publish, reply: PublishReply) -> Option<(Publish, PublishReply)> {
         let mut messages = self.messages.lock();
         let Some(messages) = messages.as_mut() else { return Some((request, reply)) };
-        if self.under.is_some() && *self.bytes.borrow() >= BYTES_MAX {
-            // One task brings the messages of all such partitions, so it must not wait.
+        if self.refuses() && *self.bytes.borrow() >= BYTES_MAX {
             reply.answer(Err(PublishError::SchemaUnknown { reason: "too many messages wait for it".to_owned() }));
         } else {
             self.bytes.send_modify(|bytes| *bytes += cost_bytes(request.payload_bytes()));
@@ -65,14 +73,24 @@ impl Parking {
         self.messages.lock().is_none()
     }
 
+    /// One task brings the messages of all partitions from an attached server. It waits for checks, but not for a
+    /// registry that does not answer.
+    fn refuses(&self) -> bool {
+        self.under.is_some() && *self.is_stalled.borrow()
+    }
+
     /// Whether its sender has to wait for [`Self::room`].
     pub(super) fn is_full(&self) -> bool {
-        self.under.is_none() && *self.bytes.borrow() >= BYTES_MAX
+        !self.refuses() && *self.bytes.borrow() >= BYTES_MAX
     }
 
     pub(super) async fn room(&self) {
-        // This holds the sender of the channel.
-        let _ = self.bytes.subscribe().wait_for(|bytes| *bytes < BYTES_MAX).await;
+        let (mut bytes, mut is_stalled) = (self.bytes.subscribe(), self.is_stalled.subscribe());
+        tokio::select! {
+            biased;
+            _ = bytes.wait_for(|bytes| *bytes < BYTES_MAX) => {}
+            _ = is_stalled.wait_for(|is_stalled| *is_stalled), if self.under.is_some() => {}
+        }
     }
 
     async fn run(self: Arc<Self>, broker: Broker, earlier: Burst) {
@@ -80,6 +98,7 @@ impl Parking {
         while let Some(messages) = self.take() {
             // These came before the registry is asked, so one answer holds for all of them.
             let (mut intake, deadline) = (broker.publishing().intake_of(&self.partition), Instant::now() + PATIENCE);
+            intake.iter_mut().for_each(|intake| intake.tell_stalls_to(&self.is_stalled));
             let (mut burst, mut cost) = (Burst::default(), 0);
             burst.belongs_to(self.owner.as_ref());
             for (request, reply) in messages {

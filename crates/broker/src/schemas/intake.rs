@@ -106,6 +106,11 @@ impl Intake {
         Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false }
     }
 
+    /// Sets `is_stalled` while the registry is slow.
+    pub(crate) fn tell_stalls_to(&mut self, is_stalled: &tokio::sync::watch::Sender<bool>) {
+        self.lookups.is_stalled = Some(is_stalled.clone());
+    }
+
     /// Whether a message that does not fit is stored.
     pub fn only_counts(&self) -> bool {
         self.rules.only_counts

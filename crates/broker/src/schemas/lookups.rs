@@ -6,13 +6,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_schemas::{Answer, Find};
 use liftbridge_types::SchemaName;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::asking::ASK_INTERVAL;
 use crate::broker::Broker;
 
 /// How long a request waits for the registry.
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+/// A registry that takes longer counts as stalled.
+const STALL_TIME: Duration = Duration::from_millis(500);
 /// After this time an answer of an outside registry is refreshed. It stays in use meanwhile, and if that fails.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The most names that are asked for at once, and the most answers of one request.
@@ -25,11 +28,12 @@ pub(super) struct Lookups {
     own: BTreeMap<SchemaName, Result<Answer, String>>,
     /// Whether an answer of the last second counts as fresh, because it causes no refusal.
     trusts_recent: bool,
+    pub(super) is_stalled: Option<watch::Sender<bool>>,
 }
 
 impl Lookups {
     pub(super) fn new(broker: &Broker, trusts_recent: bool) -> Self {
-        Self { broker: broker.clone(), own: BTreeMap::new(), trusts_recent }
+        Self { broker: broker.clone(), own: BTreeMap::new(), trusts_recent, is_stalled: None }
     }
 
     /// Why there is no answer, if the registry was asked.
@@ -54,9 +58,8 @@ impl Lookups {
         self.own.values().find_map(|answer| answer.as_ref().err().map(String::as_str))
     }
 
-    /// Asks again, unless the server's answer is younger. An outside registry is asked once a second at most.
+    /// Asks again, unless the server's answer is younger.
     pub(super) async fn refresh(&mut self, name: SchemaName, age_max: Duration, deadline: Instant) {
-        let age_max = if self.broker.schemas().is_outside() { age_max.max(ASK_INTERVAL) } else { age_max };
         let age = self.broker.node.schemas.known.lock().get(&name).map(|kept| kept.asked_at.elapsed());
         if age.is_some_and(|age| age >= age_max) {
             self.learn([name].into(), deadline).await;
@@ -70,7 +73,18 @@ impl Lookups {
             let answer = timeout_at(deadline, self.broker.schemas().answer(name.clone(), needs_fresh)).await;
             (name, answer.unwrap_or_else(|_| Err("the registry does not answer in time".to_owned())))
         };
-        let answers = join_all(names.into_iter().map(ask)).await;
+        let tell = |is_stalled| self.is_stalled.iter().for_each(|sender| _ = sender.send_replace(is_stalled));
+        let answers = {
+            let mut asking = std::pin::pin!(join_all(names.into_iter().map(ask)));
+            match timeout(STALL_TIME, &mut asking).await {
+                Ok(answers) => answers,
+                Err(_) => {
+                    tell(true);
+                    asking.await
+                }
+            }
+        };
+        tell(false);
         self.own.extend(answers);
     }
 }

@@ -25,9 +25,12 @@ pub(super) struct Fitting {
 impl Fitting {
     pub(super) async fn new(caller: &Caller, stream: &StreamOutline, plan: &Plan) -> Result<Self, Refusal> {
         let (mut intake, layout) = (caller.broker.schemas().rehearsal(stream), &plan.options.layout);
+        // An outside registry is asked once a second at most. Only a field that would be dropped is worth a wait.
+        let may_be_old = caller.broker.schemas().is_outside() && !plan.drops_extra;
+        let age_max = if may_be_old { Duration::from_secs(1) } else { Duration::ZERO };
         let encoder = match intake.as_mut().filter(|_| layout.format() != Format::Raw) {
             Some(intake) => {
-                Box::pin(intake.encoder(&plan.schema, Duration::ZERO)).await.map_err(|error| Refusal::from(&error))?
+                Box::pin(intake.encoder(&plan.schema, age_max)).await.map_err(|error| Refusal::from(&error))?
             }
             None => None,
         };

@@ -24,6 +24,8 @@ pub(super) struct Survey {
     doubtful_references: usize,
     /// An `$id` within a document changes the meaning of each reference below it.
     has_inner_id: bool,
+    /// Draft 4 calls it `id`, which examples often have.
+    has_draft_4: bool,
     /// The subschemas that apply to the value of their parent.
     in_place: usize,
 }
@@ -44,10 +46,11 @@ impl Survey {
         for pattern in text("pattern").into_iter().chain(names) {
             let escapes =
                 |is_it: fn(u8) -> bool| pattern.as_bytes().windows(2).any(|it| it[0] == b'\\' && is_it(it[1]));
-            self.patterns += 1;
+            // Each look-around is compiled by itself.
+            let groups = pattern.split("(?").skip(1).filter(|rest| !rest.starts_with(':')).count();
+            self.patterns += 1 + groups;
             self.unicode_patterns += usize::from(escapes(|letter| matches!(letter, b'p' | b'P')));
-            self.backtracks |= escapes(|letter| matches!(letter, b'1'..=b'9' | b'k' | b'b' | b'B'))
-                || pattern.split("(?").skip(1).any(|rest| !rest.starts_with(':'));
+            self.backtracks |= escapes(|letter| matches!(letter, b'1'..=b'9' | b'k' | b'b' | b'B')) || groups > 0;
         }
         let is_pointer =
             |reference: &str| reference.split_once('#').is_none_or(|(_, it)| it.is_empty() || it.starts_with('/'));
@@ -56,7 +59,9 @@ impl Survey {
         self.doubtful_references += doubtful;
         self.references += doubtful.max(text("$ref").is_some().into());
         self.in_place += doubtful + node.in_place().count();
-        self.has_inner_id |= !is_root && text("$id").or(text("id")).is_some_and(|id| !id.starts_with('#'));
+        self.has_draft_4 |= text("$schema").is_some_and(|draft| draft.contains("draft-04"));
+        let ids = [text("$id"), text("id").filter(|_| self.has_draft_4)];
+        self.has_inner_id |= !is_root && ids.iter().flatten().any(|id| !id.starts_with('#'));
         let items = node.value.as_array().into_iter().flatten().map(|item| node.within(item));
         node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner, false));
     }
@@ -132,6 +137,7 @@ mod tests {
     fn a_name_may_not_come_twice_in_an_object() {
         let any = schema(Json, "{}");
         assert!(check(&any, br#"{"a:":"\":","b":[{"a:":1}]}"#).is_ok());
+        assert!(check(&any, br#"{"\u0024serde_json::private::RawValue":"{\"id\":1}"}"#).is_err());
         assert!(check(&any, br#"[{"id":"bad","id":1}]"#).unwrap_err().to_string().contains("the same name"));
     }
 }

@@ -20,11 +20,13 @@ pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
         .ok_or_else(|| InvalidSchema::new("too many references use an `$id`, an anchor or `$dynamicRef`: use pointers"))
 }
 
-/// Whether an object in this JSON has a name twice. Readers differ in the member that they take.
+/// Whether an object in this JSON has a name twice. Readers differ in the member that they take. A name that
+/// makes `serde_json` unwrap its object counts too.
 pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
     let (mut colons, mut is_in_text, mut bytes) = (0, false, text.iter());
     while let Some(byte) = bytes.next() {
         match byte {
+            b'"' if !is_in_text && is_private_name(&text[text.len() - bytes.len() - 1..]) => return true,
             b'"' => is_in_text = !is_in_text,
             b'\\' => _ = bytes.next(),
             b':' if !is_in_text => colons += 1,
@@ -32,6 +34,12 @@ pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
         }
     }
     colons != member_count(parsed)
+}
+
+/// `rest` begins with a quote.
+fn is_private_name(rest: &[u8]) -> bool {
+    let first = || serde_json::Deserializer::from_slice(rest).into_iter::<String>().next()?.ok();
+    matches!(rest.get(1), Some(b'$' | b'\\')) && first().is_some_and(|name| name.starts_with("$serde_json::private::"))
 }
 
 fn member_count(value: &Value) -> usize {

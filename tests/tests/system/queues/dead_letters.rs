@@ -61,6 +61,25 @@ async fn a_letter_whose_original_is_gone_is_named_and_can_be_published() {
 }
 
 #[tokio::test]
+async fn a_letter_that_no_longer_fits_the_schema_stays_and_the_others_are_published() {
+    let shop = Shop::start("").await;
+    shop.publish(["order", "7"]).await;
+    let mut member = shop.member(1).await;
+    for _ in 0..2 {
+        next(&mut member).await.reject("wrong").await.unwrap();
+    }
+    letters(&shop.client).await;
+    let numbers = liftbridge_client::SchemaDefinition::new(liftbridge_client::SchemaType::Json, r#"{"type":"number"}"#);
+    shop.client.register_schema(liftbridge_client::NewSchema::new("orders-value", numbers)).await.unwrap();
+    for line in ["streams delete orders --yes", "streams create --name orders --schema-check plain"] {
+        shop.run(line).await;
+    }
+    let replayed = shop.run("queues replay billing --yes --publish").await;
+    assert!(replayed.contains("published again: 1") && replayed.contains("orders/0/0"), "{replayed}");
+    assert_eq!(shop.run("subscribe orders --values").await, "7\n");
+}
+
+#[tokio::test]
 async fn a_stream_with_a_wide_subject_does_not_take_in_its_dead_letters() {
     let shop = Shop::start_in(TempDir::new().unwrap()).await;
     shop.run("streams create --name orders --subject >").await;

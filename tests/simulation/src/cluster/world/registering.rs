@@ -14,7 +14,7 @@ use crate::cluster::server::Server;
 use crate::cluster::words::{CHECKED, SchemaTold};
 
 /// How many schemas are drafted before a wider type is usual.
-const DRAFTS_PER_WIDTH: u64 = 12;
+const DRAFTS_PER_WIDTH: u64 = 80;
 /// How long all servers may need to answer after the faults have ended, and how often they are asked meanwhile.
 const LISTING_MAX: Duration = Duration::from_secs(60);
 const LISTING_BEAT: Duration = Duration::from_millis(50);

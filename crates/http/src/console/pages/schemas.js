@@ -4,9 +4,11 @@ import { get } from "./api.js";
 import { element, heading, link, note, row, table } from "./dom.js";
 import { indented, isJson } from "./text.js";
 
+/** @param {string} text @param {{ subject: string, version: number }} at */
 const toVersion = (text, { subject, version }) => link(text, "schema", { subject, version });
-/** The newest ones, because a subject can have thousands. */
-const versionsOf = (subject, numbers) => row(numbers.slice(-20).map((it) => toVersion(`${it}`, { subject, version: it })));
+/** The newest ones, because a subject can have thousands. @param {string} subject @param {number[]} numbers */
+const versionsOf = (subject, numbers) =>
+  row(numbers.slice(-20).map((it) => toVersion(`${it}`, { subject, version: it })));
 
 /** @type {import("./dom.js").Column[]} */
 const SUBJECTS = [

@@ -1,9 +1,11 @@
 """Streams that check schemas, and who may see and change a schema."""
 
+import asyncio
 import json
 from contextlib import suppress
 
 import httpx
+import nats
 import pytest
 from clients import Admin, code_of, produce, values
 from doors import DOORS, GOOD, WITH_NATS, WRONG, assert_checked, by_curl, by_java, by_nats, nats_url
@@ -45,6 +47,28 @@ def test_a_message_from_an_attached_nats_server_is_checked(cleanup, start_server
 
     assert "not with a schema id" in wait_until(refusal, "the stream's subscription")
     assert_checked(server, [by_nats], "AVRO", schema_id)
+
+
+@pytest.mark.full
+def test_large_messages_from_an_attached_nats_server_wait_for_their_check(cleanup, start_server):
+    endpoint = start_server(WITH_NATS | {"clustering.namespace": "other"})
+    server = start_server({"nats.servers": nats_url(endpoint)})
+    create_checked(server, "orders", "plain")
+    Registry(cleanup, server.url).register("orders-value", '{"type": "array"}', "JSON")
+
+    def is_stored():
+        with suppress(NoRespondersError):
+            return by_nats(server, [b"[]"]) == [None]
+
+    async def send_without_acks():
+        async with await nats.connect(nats_url(server)) as client:
+            for _ in range(60):
+                await client.publish("orders", json.dumps(["abcdef"] * 10_000).encode())
+            await client.flush()
+
+    wait_until(is_stored, "the stream's subscription")
+    asyncio.run(send_without_acks())
+    wait_until(lambda: len(decoded(server)) == 61, "all messages")
 
 
 def test_a_value_must_name_a_live_version_of_the_streams_subject(server, registry):

@@ -1,7 +1,5 @@
 """The exactly-once modes of Quix Streams, Flink and Kafka Connect, while they and the server are killed."""
 
-import os
-import shutil
 import sys
 from functools import partial
 from pathlib import Path
@@ -13,29 +11,12 @@ from confluent_kafka import IsolationLevel, TopicPartition
 from confluent_kafka.admin import OffsetSpec
 from copy_jobs import KEYS, add_input, create_input_and_output, output
 from debezium import TOPIC, Debezium
-from server import run, wait_until
+from libraries import installed
+from server import wait_until
 
 pytestmark = pytest.mark.full
 
 HERE = Path(__file__).parent
-
-
-def installed(libraries, *commands):
-    """Returns a directory beside the suite's libraries, in which `commands` have run on a copy of this list.
-
-    `cargo xtask` does not install these, because a run without `--full` does not need them.
-    """
-    directory = Path(os.environ["KAFKA_JARS"]).parents[1] / libraries.parent.name
-    # This file is written last, so an installation that was interrupted begins anew.
-    done = directory / "installed"
-    if not done.exists() or done.read_bytes() != libraries.read_bytes():
-        shutil.rmtree(directory, ignore_errors=True)
-        directory.mkdir()
-        shutil.copy(libraries, directory)
-        for command in commands:
-            run(*command, cwd=directory)
-        shutil.copy(libraries, done)
-    return directory
 
 
 @pytest.fixture

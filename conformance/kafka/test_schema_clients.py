@@ -12,6 +12,7 @@ from brokers import QUICK
 from clients import produce, read
 from confluent_kafka.schema_registry import header_schema_id_serializer
 from google.protobuf import descriptor_pb2
+from libraries import installed
 from registries import (
     ORDER,
     ORDERS,
@@ -27,7 +28,6 @@ from registries import (
     serializer,
 )
 from server import run, wait_until
-from test_exactly_once_programs import installed
 
 pytestmark = pytest.mark.full
 

@@ -9,6 +9,7 @@ from brokers import QUICK, background
 from clients import config, produce, read, values
 from confluent_kafka import Producer
 from doors import DOORS, GOOD, WITH_NATS, assert_checked, by_curl
+from libraries import installed
 from parts import free_port
 from registries import (
     ORDER,
@@ -23,7 +24,6 @@ from registries import (
     record,
 )
 from server import DEADLINE, run
-from test_exactly_once_programs import installed
 
 HERE = Path(__file__).parent
 NEWER_ORDER = record("shop.Order", id="int", address=WHOLE_ORDER["fields"][1]["type"], note=("string", ""))

@@ -419,3 +419,44 @@ def test_a_queue_is_refused_during_an_upgrade_and_then_gives_the_messages_of_bot
     c.stop()
     installation.install(c, new)
     assert sorted(first + work(a, len(values) - len(first))) == sorted(values)
+
+
+def test_schemas_are_refused_during_an_upgrade_and_then_check_only_new_messages(installation, new, tmp_path):
+    if installation.old_level >= 14:
+        pytest.skip("needs an older release without schemas")
+    a, b, c = installation.cluster
+    schema = tmp_path / "order.avsc"
+    schema.write_text(json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}))
+    register = ["schemas", "put", "orders-value", schema]
+    check = ["streams", "alter", "orders", "--schema-check", "full"]
+    create = ["streams", "create", "checked", "--schema-check", "full"]
+    for server in (a, b, c):
+        installation.roll(new, server)
+        for command in (register, check, create):
+            text = refusal(server, *command)
+            # The client may ask any server of the cluster.
+            assert "feature level 14" in text or (server is not c and "runs an older release" in text), text
+    assert not {"checked", "__schemas"} & {it["name"] for it in a.shown("streams", "list")}
+    a.admin("publish", "orders", "still unchecked", "--ack", "all")
+
+    a.admin("cluster", "upgrade", "finalize", "--yes")
+    for server in installation.cluster:
+        wait_for_status(server, 0, "finalized")
+    values = a.values("orders")
+    b.admin(*register)
+    c.admin(*check)
+    a.admin(*create)
+
+    def refuses(server):
+        """A server that has not heard of the check yet stores the message."""
+        published = server.try_admin("publish", "orders", "unchecked", "--ack", "all")
+        if published.returncode == 0:
+            values.append("unchecked")
+        return "not with a schema id" in published.stderr
+
+    for server in installation.cluster:
+        wait_until(lambda: refuses(server), "the check on this server")
+        server.admin("publish", "orders", '{"id":7}', "--encode", "--ack", "all")
+    read = b.messages("orders", "--decode")
+    assert [it["json"] for it in read if "schema_id" in it] == [{"id": 7}] * 3
+    assert sorted(it["value"] for it in read if "schema_id" not in it) == sorted(values)

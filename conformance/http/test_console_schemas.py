@@ -1,0 +1,85 @@
+"""Chromium shows the console's schemas and decoded messages."""
+
+import json
+from contextlib import closing
+from urllib.parse import quote
+
+import httpx
+import pytest
+from chromium import Chromium
+from server import PLAIN_HTTP, wait_until
+
+PLANTED = "<img src=x onerror=alert(1)>"
+CITY = {"name": "city", "type": "string"}
+NOTE = {"name": "note", "type": "string", "default": "", "doc": PLANTED}
+
+
+def register(server, subject, schema, kind="AVRO"):
+    url = f"{server.url}/subjects/{quote(subject, safe='')}/versions"
+    return httpx.post(url, json={"schema": schema, "schemaType": kind}, **PLAIN_HTTP).raise_for_status().json()["id"]
+
+
+def report(*fields):
+    return json.dumps({"type": "record", "name": "Report", "fields": fields})
+
+
+@pytest.fixture
+def tab(server, tmp_path):
+    with closing(Chromium(tmp_path / "profile")) as browser, browser.open(f"{server.url}/console/icon.svg") as tab:
+        yield tab
+
+
+def texts(tab, selector):
+    return tab.evaluate(f"[...document.querySelectorAll({json.dumps(selector)})].map(it => it.textContent)")
+
+
+def wait_for(tab, selector, text):
+    """Waits for an element with this text in it. No text may have become an element by then."""
+    wait_until(lambda: any(text in it for it in texts(tab, selector)), f"`{text}` in {selector}")
+    assert texts(tab, "img[src=x], [onerror]") == []
+
+
+def click(tab, selector, text):
+    wait_until(lambda: text in texts(tab, selector), f"`{text}` in {selector}")
+    found = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    tab.evaluate(f"{found}.find(it => it.textContent === {json.dumps(text)}).click()")
+
+
+def test_subjects_versions_and_decoded_messages_are_shown_as_text(server, full, request):
+    if not full:
+        pytest.skip("needs --full")
+    first = register(server, "weather-value", report(CITY))
+    second = register(server, "weather-value", report(CITY, NOTE))
+    proto = f'syntax = "proto3";\n// </pre>{PLANTED}\nmessage Planted {{}}\n'
+    register(server, PLANTED, proto, "PROTOBUF")
+    server.admin("streams", "alter", "weather", "--schema-check", "full")
+    for row in [{"city": "Bern"}, {"city": "Chur", "note": PLANTED}]:
+        server.admin("publish", "weather", json.dumps(row), "--encode", "--ack", "all")
+    tab = request.getfixturevalue("tab")
+
+    tab.load(f"{server.url}/console/#schemas")
+    wait_for(tab, "td", "weather-value")
+    assert texts(tab, "td a") == [PLANTED, "1", "weather-value", "1", "2"]
+    click(tab, "td a", PLANTED)
+    wait_for(tab, "h1", PLANTED)
+    assert texts(tab, "pre") == [proto]
+
+    click(tab, "nav a", "Schemas")
+    click(tab, "td a", "weather-value")
+    wait_for(tab, "main", f"Id {second}, AVRO, compatibility BACKWARD")
+    assert json.loads(*texts(tab, "pre"))["fields"] == [CITY, NOTE]
+    tab.load(f"{server.url}/console/#schema?subject=weather-value&version=1")
+    wait_for(tab, "main", f"Id {first}, AVRO")
+    assert json.loads(*texts(tab, "pre"))["fields"] == [CITY]
+
+    # Avro's bytes have no names of fields, so only the decoded text can match.
+    search = quote('"city":"Chur"', safe="")
+    tab.load(f"{server.url}/console/#stream?stream=weather&text={search}")
+    wait_for(tab, "main", "1 found")
+    wait_for(tab, "td", f'"note":"{PLANTED}"')
+    click(tab, "td button", "1")
+    wait_for(tab, "dialog pre", PLANTED)
+    assert json.loads(*texts(tab, "dialog pre")) == {"city": "Chur", "note": PLANTED}
+    click(tab, "dialog a", f"Schema {second}")
+    wait_for(tab, "h1", f"Schema {second}")
+    assert texts(tab, "td a") == ["weather-value version 2"]

@@ -86,7 +86,11 @@ impl Condenser {
         let role = if producer == header.producer { batch.role() } else { BatchRole::Plain };
         let is_changed = changed_count > 0 || producer != header.producer;
         let header = BatchHeader { producer, is_kafka: false, ..header };
-        if record_count == 0 && role == BatchRole::Plain && self.last.as_mut().is_some_and(|last| last.span(&header)) {
+        // The end of the newest batch with records is where readers of committed messages stop. So such a batch takes
+        // no offsets of markers, of aborted records or of gaps.
+        let had_messages = batch.header().record_count > 0 && batch.role() == BatchRole::Plain;
+        let spans = |last: &mut Last| (had_messages || last.header.record_count == 0) && last.span(&header);
+        if record_count == 0 && role == BatchRole::Plain && self.last.as_mut().is_some_and(spans) {
             self.bytes.truncate(at);
         } else {
             self.seal_last(at);

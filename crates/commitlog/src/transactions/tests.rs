@@ -166,6 +166,19 @@ proptest! {
     }
 }
 
+#[test]
+fn the_offset_of_a_removed_marker_does_not_become_that_of_a_message() {
+    let mut rig = Rig::new(false);
+    let ends = [Step::End(1, true), Step::End(1, false), Step::End(0, false)];
+    let steps = [[Step::Write(None, 0); 3], ends].concat();
+    (0..3).for_each(|_| rig.write(None, 0));
+    [(1, true), (1, false), (0, false)].into_iter().for_each(|(producer, commits)| rig.end(producer, commits));
+    rig.commit_all();
+    rig.write(None, 0);
+    compact(&mut rig.log, 6).unwrap();
+    check(&mut rig.reopened(spoil_file), &steps);
+}
+
 fn spoil_file(storage: &dyn Storage) {
     small_file::replace(storage, file_names::TRANSACTIONS, b"no state").unwrap();
 }

@@ -54,15 +54,19 @@ fn with_archive(folder: &str) -> Options {
         .with_config(format!("storage.tiered.remote.path: {folder}"))
 }
 
+/// `options` with a key for all streams, which is in the file `keys`.
+fn with_encryption(options: Options, keys: &str) -> Options {
+    std::fs::write(keys, format!("only {}", "0f".repeat(32))).unwrap();
+    options.with_config(format!("encryption.key.file: {keys}\nstreams.encryption: true"))
+}
+
+/// Without an archive, because archived files leave a disk that is nearly full.
 #[tokio::test]
-async fn the_files_and_the_backup_of_an_encrypted_tiered_stream_have_only_committed_messages() {
+async fn the_files_of_an_encrypted_stream_give_only_committed_messages() {
     let shared = TempDir::new().unwrap();
-    let [keys, archive] = ["keys", "archive"].map(|name| shared.path().join(name).display().to_string());
-    std::fs::write(&keys, format!("only {}", "0f".repeat(32))).unwrap();
-    let options = with_archive(&archive).with_config(format!("encryption.key.file: {keys}\nstreams.encryption: true"));
-    let site = Site::start_with(&options, "--segment-max-bytes 300").await;
+    let keys = shared.path().join("keys").display().to_string();
+    let site = Site::start_with(&with_encryption(Options::default(), &keys), "--segment-max-bytes 300").await;
     let mut producer = site.fill().await;
-    site.run("backup create first").await;
     let open = site.written(&mut producer, "c").await;
 
     let files = format!("{} --stream orders", site.directory.path().join("data").display());
@@ -79,7 +83,16 @@ async fn the_files_and_the_backup_of_an_encrypted_tiered_stream_have_only_commit
     open.commit().await.unwrap();
     site.settled().await;
     assert_eq!(site.run(&export).await, "a\nb\nc\n", "the last marker counts before any checkpoint");
+}
 
+#[tokio::test]
+async fn the_backup_of_an_encrypted_tiered_stream_has_only_committed_messages() {
+    let shared = TempDir::new().unwrap();
+    let [keys, archive] = ["keys", "archive"].map(|name| shared.path().join(name).display().to_string());
+    let site = Site::start_with(&with_encryption(with_archive(&archive), &keys), "--segment-max-bytes 300").await;
+    let mut producer = site.fill().await;
+    site.run("backup create first").await;
+    site.written(&mut producer, "c").await.commit().await.unwrap();
     for (stream, flags) in [("old-orders", "--as old-%"), ("copied-orders", "--as copied-% --copy")] {
         let restore = format!("restore --from {archive} --backup first --streams orders {flags} --yes");
         assert_says(&site.run(&restore).await, &["the cluster had transactions"]);

@@ -18,6 +18,7 @@ pub(crate) struct ServerProcess {
     address: SocketAddr,
     peer_address: Option<SocketAddr>,
     nats_address: Option<SocketAddr>,
+    http_address: Option<SocketAddr>,
     ready_after: Duration,
     /// The server's standard error. It must stay open, because the server would end if it wrote to a closed pipe.
     _stderr: Option<BufReader<ChildStderr>>,
@@ -71,7 +72,15 @@ impl ServerProcess {
     fn of(child: Child) -> Self {
         let unknown = SocketAddr::from(([127, 0, 0, 1], 0));
         let ready_after = Duration::ZERO;
-        Self { child, address: unknown, peer_address: None, nats_address: None, ready_after, _stderr: None }
+        Self {
+            child,
+            address: unknown,
+            peer_address: None,
+            nats_address: None,
+            http_address: None,
+            ready_after,
+            _stderr: None,
+        }
     }
 
     /// Starts a member of a cluster. It joins the cluster of the server at `seed`, or creates a new one.
@@ -114,6 +123,7 @@ impl ServerProcess {
             address("grpc=").ok_or_else(|| format!("a server ended, or said `{}`", line.trim_end()))??;
         process.peer_address = address("peer=").transpose()?;
         process.nats_address = address("nats=").transpose()?;
+        process.http_address = address("http=").transpose()?;
         process.ready_after = begun.elapsed();
         Ok(process)
     }
@@ -133,6 +143,11 @@ impl ServerProcess {
     /// The address for other servers.
     pub(crate) fn peer_address(&self) -> Result<SocketAddr, Failure> {
         Ok(self.peer_address.ok_or("the server listens to no other servers")?)
+    }
+
+    /// The address for HTTP clients.
+    pub(crate) fn http_address(&self) -> Result<SocketAddr, Failure> {
+        Ok(self.http_address.ok_or("the server serves no HTTP clients")?)
     }
 
     /// The address for NATS clients.

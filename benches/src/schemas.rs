@@ -1,6 +1,8 @@
 //! Measures what checks against a schema cost. The reference is the same publisher on a stream without a check.
 
-use std::time::Duration;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use liftbridge_client::{
@@ -10,7 +12,7 @@ use liftbridge_client::{
 use liftbridge_schemas::{Bundle, RowRules, Schema};
 use tokio::runtime::Runtime;
 
-use crate::figures::medians;
+use crate::figures::{medians, per_second};
 use crate::idempotence::{BATCH_ACKS_MAX, rate_of};
 use crate::process::ServerProcess;
 use crate::publish::STREAM;
@@ -18,6 +20,7 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 const VALUE_BYTES: usize = 256;
+const BODY_ROWS: usize = 40_000;
 
 const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "id", "type": "int"}, {"name": "customer", "type": "string"}, {"name": "price", "type": "double"},
@@ -98,7 +101,45 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
             rows.push(Row::new(name, ours, Unit::MessagesPerSecond).beside(reference).bound(Bound::AtLeast(promised)));
         }
     }
+    rows.push(measure_rows(scale, &runtime, &builder, server.http_address()?)?);
     Ok(rows)
+}
+
+/// Sends one body of CSV again and again: to a stream that encodes it as Avro, and to one that stores it as JSON.
+fn measure_rows(scale: &Scale, runtime: &Runtime, builder: &ClientBuilder, http: SocketAddr) -> Result<Row, Failure> {
+    let client = runtime.block_on(builder.clone().connect())?;
+    let flat = AVRO.replace(r#" {"name": "tags", "type": {"type": "array", "items": "string"}},"#, "");
+    runtime.block_on(client.register_schema(NewSchema::new("rows", SchemaDefinition::new(SchemaType::Avro, flat))))?;
+    let row = format!("{:n<VALUE_BYTES$}\n", "4711,Ada Lovelace,19.99,true,12 St James's Square,SW1Y 4JH,");
+    let body = format!("id,customer,price,paid,address.street,address.zip,note\n{}", row.repeat(BODY_ROWS));
+    let rate = |check| -> Result<f64, Failure> {
+        let checks = CheckChanges::new().check(check).subject("rows");
+        runtime.block_on(client.create_checked_stream(NewStream::new(STREAM), checks))?;
+        let (began, mut count) = (Instant::now(), 0);
+        while began.elapsed() < scale.publish_time / 2 {
+            let answer = post_csv(http, &body)?;
+            if !answer.starts_with("HTTP/1.1 200") || answer.contains("schema_id") == (check == SchemaCheck::Off) {
+                return Err(format!("the rows get {answer}").into());
+            }
+            count += BODY_ROWS as u64;
+        }
+        let rate = per_second(count, began.elapsed());
+        runtime.block_on(client.delete_stream(STREAM))?;
+        Ok(rate)
+    };
+    let [ours, reference] = medians(scale.rounds, || Ok([rate(SchemaCheck::Full)?, rate(SchemaCheck::Off)?]))?;
+    let row = Row::new("CSV into Avro, beside CSV into JSON", ours, Unit::MessagesPerSecond);
+    Ok(row.beside(reference).bound(Bound::AtLeast(0.5)))
+}
+
+/// Returns the whole answer.
+fn post_csv(http: SocketAddr, body: &str) -> Result<String, Failure> {
+    let (mut socket, mut answer, length) = (TcpStream::connect(http)?, String::new(), body.len());
+    let head = format!("host: {http}\r\nconnection: close\r\ncontent-length: {length}");
+    socket.write_all(format!("POST /v1/streams/{STREAM}/publish/csv HTTP/1.1\r\n{head}\r\n\r\n").as_bytes())?;
+    socket.write_all(body.as_bytes())?;
+    socket.read_to_string(&mut answer)?;
+    Ok(answer)
 }
 
 /// Registers the schema. Returns a value that fits it.

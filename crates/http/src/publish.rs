@@ -35,6 +35,7 @@ use super::refusal::{Code, Refusal, json_line};
 use crate::metric_names::HTTP_ROWS;
 pub(super) use body::{RequestBody, SmallBody};
 use fitting::Fitting;
+pub(super) use fitting::encode_message;
 use held::HeldBody;
 pub(super) use idempotency::Idempotency;
 use payment::Payment;

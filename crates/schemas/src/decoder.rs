@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::SchemaCheck;
+use liftbridge_types::{SchemaCheck, SchemaType};
 
 use crate::finding::{Find, Found, Stop};
 use crate::framing::Part;
@@ -39,15 +39,19 @@ impl Decoder {
             (Some(name), _) => Found::named(&name, answers).map(drop),
             (None, Some(rule)) => {
                 let latest = rule.latest(answers)?;
+                // Only Protobuf may need earlier versions.
+                if latest.compiled()?.schema_type() != SchemaType::Protobuf {
+                    return Ok(());
+                }
                 rule.with_versions(&latest, answers, |_, schema, record| schema.check(record, value.bytes))
             }
             (None, None) => Ok(()),
         }
     }
 
-    /// Whether the stream's values have no id. Then an empty one is a Protobuf message of defaults.
-    pub fn is_plain(&self) -> bool {
-        self.plain.is_some()
+    /// Whether there is a value to decode. An empty one counts if it has a schema: it is a Protobuf message of defaults.
+    pub fn has_work(&self, value: Part<'_>, is_null: impl FnOnce() -> bool) -> bool {
+        !value.bytes.is_empty() || (value.header.is_some() || self.plain.is_some()) && !is_null()
     }
 
     /// One value.

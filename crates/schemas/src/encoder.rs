@@ -28,6 +28,7 @@ pub struct Encoder {
     schema: Arc<Schema>,
     record: RecordType,
     prefix: Vec<u8>,
+    keeps_misfits: bool,
 }
 
 impl EncoderChoice {
@@ -59,7 +60,18 @@ impl Encoder {
         let schema = Arc::clone(found.compiled()?);
         let record = schema.record_named(message).map_err(|it| Stop::Misfit(it.under(found.label(&subject))))?;
         let prefix = if has_id { prefix(found.id, &schema, record) } else { Vec::new() };
-        Ok(Self { id: found.id, schema, record, prefix })
+        Ok(Self { id: found.id, schema, record, prefix, keeps_misfits: false })
+    }
+
+    /// For a stream that only counts failures: a row that does not fit stays JSON, and the stream's check counts it.
+    #[must_use]
+    pub fn keeping_misfits(self, keeps_misfits: bool) -> Self {
+        Self { keeps_misfits, ..self }
+    }
+
+    /// Whether even a short row can take long.
+    pub fn is_costly(&self) -> bool {
+        self.schema.is_costly
     }
 
     /// The id of its schema.
@@ -67,16 +79,20 @@ impl Encoder {
         self.id
     }
 
-    /// The value for a row. It removes a header that would name another schema.
+    /// Replaces a row by its value, and removes a header that would name another schema.
     ///
     /// # Errors
-    /// When the row does not fit.
-    pub fn encode(&self, row: &[u8], headers: &mut Vec<Header>, rules: RowRules) -> Result<Vec<u8>, Misfit> {
-        let row = str::from_utf8(row).map_err(|_| Misfit::new("the row is not UTF-8"))?;
+    /// When the row does not fit. Nothing is changed then.
+    pub fn encode(&self, row: &mut Vec<u8>, headers: &mut Vec<Header>, rules: RowRules) -> Result<(), Misfit> {
         let mut value = Vec::with_capacity(self.prefix.len() + row.len());
         value.extend_from_slice(&self.prefix);
-        self.schema.encode(self.record, row, rules, &mut value)?;
+        let text = str::from_utf8(row).map_err(|_| Misfit::new("the row is not UTF-8"));
+        match text.and_then(|text| self.schema.encode(self.record, text, rules, &mut value)) {
+            Ok(()) => *row = value,
+            Err(_) if self.keeps_misfits => return Ok(()),
+            Err(misfit) => return Err(misfit),
+        }
         headers.retain(|header| header.name != VALUE_ID_HEADER);
-        Ok(value)
+        Ok(())
     }
 }

@@ -49,7 +49,10 @@ impl PartRule {
     }
 
     /// The latest version, for bytes without an id.
-    pub(crate) fn latest(&self, answers: &dyn Find) -> Result<Arc<Found>, Stop> {
+    ///
+    /// # Errors
+    /// See [`Stop`].
+    pub fn latest(&self, answers: &dyn Find) -> Result<Arc<Found>, Stop> {
         let refused = |reason: &str| Err(Stop::Misfit(format!("the check `plain` cannot work {reason}")));
         if self.names_record() {
             return refused("with `@` in the subject: a message without an id does not name its record");
@@ -99,9 +102,18 @@ impl PartRule {
 pub struct Judge {
     rule: Arc<PartRule>,
     last: Option<Accepted>,
-    /// Whether it leaves out the parts whose check can take long, and whether it has met one.
+    /// Whether it leaves out the parts whose check can take long.
     is_hurried: bool,
-    has_left_out: bool,
+}
+
+/// What a judge has done with a part that it does not refuse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Judged {
+    /// The part may be stored.
+    Passed,
+    /// A hurried judge has not read it, because even a short one can take long with its schema.
+    LeftOut,
 }
 
 /// A schema that the subject has.
@@ -116,18 +128,12 @@ struct Accepted {
 impl Judge {
     /// It knows no schema yet.
     pub fn new(rule: Arc<PartRule>) -> Self {
-        Self { rule, last: None, is_hurried: false, has_left_out: false }
+        Self { rule, last: None, is_hurried: false }
     }
 
-    /// A judge for a thread that must not be held up. Its verdicts count only until it
-    /// [has left out](Self::has_left_out) a part.
+    /// A judge for a thread that must not be held up.
     pub fn hurried(rule: Arc<PartRule>) -> Self {
         Self { is_hurried: true, ..Self::new(rule) }
-    }
-
-    /// Whether it has let a part pass unread, because even a short one can take long with that schema.
-    pub fn has_left_out(&self) -> bool {
-        self.has_left_out
     }
 
     /// Checks one part.
@@ -135,11 +141,11 @@ impl Judge {
     /// # Errors
     /// See [`Stop`].
     #[inline]
-    pub fn judge(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<(), Stop> {
+    pub fn judge(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<Judged, Stop> {
         if self.rule.check == SchemaCheck::Plain {
             return self.judge_plain(part, answers);
         }
-        let Self { rule, last, is_hurried, has_left_out } = self;
+        let Self { rule, last, is_hurried } = self;
         let framed = part.framed().ok_or_else(|| {
             let flag = if rule.what == "key" { "--schema-key-check" } else { "--schema-check" };
             part.unnamed(rule.what, &format!(": use a serializer, or `{flag} plain`"))
@@ -152,7 +158,7 @@ impl Judge {
         let (record, data) = match &found.schema {
             Ok(schema) => framed.open(schema).map_err(|it| rule.refusal(&it, &found, &rule.subject("")))?,
             Err(_) if !rule.reads_all() && !rule.names_record() => (RecordType(0), &[][..]),
-            Err(_) => return found.compiled().map(drop),
+            Err(_) => return found.compiled().map(|_| Judged::Passed),
         };
         let subject = |found: &Found| rule.subject(found.schema.as_ref().map_or("", |it| it.record_name(record)));
         if known_record != Some(record) {
@@ -160,17 +166,17 @@ impl Judge {
         }
         let Accepted { found, .. } = last.insert(Accepted { name: Some(framed.name), found, record });
         if !rule.reads_all() {
-            return Ok(());
+            return Ok(Judged::Passed);
         }
         let schema = found.compiled()?;
         if *is_hurried && schema.is_costly {
-            *has_left_out = true;
-            return Ok(());
+            return Ok(Judged::LeftOut);
         }
-        schema.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))
+        schema.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))?;
+        Ok(Judged::Passed)
     }
 
-    fn judge_plain(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<(), Stop> {
+    fn judge_plain(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<Judged, Stop> {
         if part.header.is_some() {
             // Readers would decode it by that schema.
             return Err(Stop::Misfit(format!(
@@ -181,10 +187,10 @@ impl Judge {
         let latest = self.last.take().map_or_else(|| self.rule.latest(answers), |last| Ok(last.found))?;
         let Accepted { found, .. } = self.last.insert(Accepted { name: None, found: latest, record: RecordType(0) });
         if self.is_hurried && found.compiled()?.is_costly {
-            self.has_left_out = true;
-            return Ok(());
+            return Ok(Judged::LeftOut);
         }
         let verdict = self.rule.with_versions(found, answers, |_, schema, record| schema.check(record, part.bytes));
+        let verdict = verdict.map(|()| Judged::Passed);
         let Err(Stop::Misfit(_)) = verdict else { return verdict };
         // The client may just have registered the version that it fits.
         let name = SchemaName::Latest(self.rule.subject(""));
@@ -238,17 +244,17 @@ mod tests {
         assert_eq!(judge.judge(part, &old(false)), Err(Stop::Needs(SchemaName::Latest("s-value".to_owned()))));
         assert!(matches!(judge.judge(part, &old(true)), Err(Stop::Misfit(_))));
         let new = answer(2, SchemaType::Json, "{}", true);
-        assert_eq!(judge.judge(part, &new), Ok(()));
+        assert_eq!(judge.judge(part, &new), Ok(Judged::Passed));
         assert!(matches!(judge.judge(Part { header: Some(b"x"), ..part }, &new), Err(Stop::Misfit(_))));
     }
 
     #[test]
     fn a_hurried_judge_leaves_out_a_schema_whose_items_take_no_bytes() {
-        for (items, is_left_out) in [("null", true), ("int", false)] {
+        for (items, judged) in [("null", Some(Judged::LeftOut)), ("int", None)] {
             let found = answer(1, SchemaType::Avro, &format!("{{'type':'array','items':'{items}'}}"), true);
             let (mut judge, part) =
                 (Judge::hurried(rule("full")), Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None });
-            assert_eq!((judge.judge(part, &found).is_ok(), judge.has_left_out()), (is_left_out, is_left_out));
+            assert_eq!(judge.judge(part, &found).ok(), judged);
             assert!(Judge::new(rule("full")).judge(part, &found).is_err());
         }
     }

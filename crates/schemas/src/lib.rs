@@ -47,7 +47,7 @@ pub use decoder::{Decoded, Decoder};
 pub use encoder::{Encoder, EncoderChoice};
 pub use finding::{Answer, Find, Found, Stop};
 pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
-pub use judge::{Judge, PartRule};
+pub use judge::{Judge, Judged, PartRule};
 pub use language::RecordType;
 pub use limits::TEXT_BYTES_MAX;
 pub use misfit::{InvalidSchema, Misfit};

@@ -36,6 +36,9 @@ pub(crate) struct Protobuf {
 
 impl Protobuf {
     pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+        if text.trim().is_empty() {
+            return Err(InvalidSchema::new("the schema is empty"));
+        }
         let files::Compiled { file, encoded } = files::compile(text, imports)?;
         let (layouts, outermost) = Layout::of_all(&file);
         Ok(Self { file, encoded, layouts, outermost })

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use liftbridge_client::{
-    CheckChanges, Client, NewSchema, NewStream, Outgoing, PublishError, Record, SchemaCheck, SchemaDefinition,
-    SchemaName, SchemaType, Start, Subscribe,
+    AckPolicy, CheckChanges, Client, NewSchema, NewStream, Outgoing, PublishError, Record, SchemaCheck,
+    SchemaDefinition, SchemaName, SchemaType, Start, Subscribe,
 };
 use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::cluster::Cluster;
@@ -168,7 +168,7 @@ async fn a_message_that_cannot_be_decoded_does_not_end_the_read() {
     assert_eq!([&checks["check"], &checks["subject"], &checks["failures"]], ["full", "%-value", "count"]);
     let client = client_of(&shop.server).await;
     for value in [b"text", CUT_OFF, b"\0\0\0\0\x09", GOOD] {
-        client.publish("orders", Outgoing::new(value)).await.unwrap();
+        client.publish("orders", Outgoing::new(value).ack(AckPolicy::All)).await.unwrap();
     }
     let read = shop.json("subscribe orders --decode").await;
     for (message, part) in read.iter().zip(["not with a schema id", "field `count`", "does not have schema 9"]) {
@@ -197,10 +197,25 @@ async fn a_refusal_names_the_field_and_the_messages_around_it_are_stored() {
     assert_names_count(outcomes[1].as_ref().unwrap_err());
 
     // This producer keeps nothing for single messages, so a refusal is that of a whole batch.
-    let producer = client.producer_for("orders").build().await.unwrap();
+    let producer = client.producer_for("orders").ack(AckPolicy::All).build().await.unwrap();
     assert_names_count(&producer.send(Record::new(CUT_OFF)).await.unwrap().await.unwrap_err());
     producer.send(Record::new(GOOD)).await.unwrap().await.unwrap();
     assert_eq!(shop.rows("orders").await, vec![json!({"zip": "a", "count": 3}); 4]);
+}
+
+#[tokio::test]
+async fn a_check_that_would_refuse_all_messages_gets_a_warning() {
+    let shop = Shop::with_orders().await;
+    for (line, reason) in [
+        ("alter orders --schema-check plain", "cannot work with Avro"),
+        ("alter orders --schema-check full --schema-key-check plain", "`orders-key`"),
+        ("create bills --schema-check plain", "`bills-value`"),
+    ] {
+        let ran = shop.try_run(format!("streams {line}")).await;
+        assert!(ran.code == 0 && ran.stderr.contains(reason), "{line}: {}", ran.stderr);
+    }
+    // A serializer registers its schema with its first message.
+    assert_eq!(shop.try_run("streams alter bills --schema-check full").await.stderr, "");
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
-use liftbridge_commitlog::{KAFKA_NULL_HEADER, Record};
+use liftbridge_commitlog::{Record, empty_means_null};
 use liftbridge_schemas::{Answer, Decoded, Decoder, Find, Part, Stop, VALUE_ID_HEADER};
-use liftbridge_types::{SchemaName, TIME_TO_LIVE_HEADER};
+use liftbridge_types::SchemaName;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
@@ -62,12 +62,11 @@ impl Decoding {
 
     /// The JSON of one of the messages, or why there is none. `None` for a tombstone.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
-        let has = |name: &str| record.headers.iter().any(|header| header.name == name);
-        let is_null = has(TIME_TO_LIVE_HEADER) && record.key.is_some() || has(KAFKA_NULL_HEADER);
-        if record.value.is_empty() && (is_null || !has(VALUE_ID_HEADER) && !self.decoder.is_plain()) {
+        let (value, headers) = (value_of(record), record.headers.iter().map(|it| (&it.name[..], &it.value[..])));
+        if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
             return None;
         }
-        Some(self.decoder.decode(value_of(record), self).map_err(|stop| match stop {
+        Some(self.decoder.decode(value, self).map_err(|stop| match stop {
             Stop::Misfit(reason) => reason,
             Stop::Needs(name) => {
                 self.lookups.failure(&name).unwrap_or("the registry has changed: read again").to_owned()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
-use liftbridge_schemas::{Encoder, EncoderChoice, Judge, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
+use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
 use liftbridge_types::{Message, SchemaName};
 use tokio::time::Instant;
 
@@ -69,6 +69,8 @@ pub struct Intake {
     lookups: Lookups,
     /// Whether the messages are checked again when they are published. Then only refusals are counted.
     is_rehearsal: bool,
+    /// Whether a schema is too costly for the runtime's threads. From then on, all is read on a blocking one.
+    has_left_out: bool,
 }
 
 /// One pass over the messages of a request.
@@ -103,7 +105,7 @@ impl Intake {
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
         let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(judge));
-        Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false }
+        Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false, has_left_out: false }
     }
 
     /// Sets `is_stalled` while the registry is slow.
@@ -137,7 +139,7 @@ impl Intake {
         }
         loop {
             let refusal = match Encoder::new(&rule, choice, &self.lookups) {
-                Ok(encoder) => return Ok(Some(encoder)),
+                Ok(encoder) => return Ok(Some(encoder.keeping_misfits(self.rules.only_counts))),
                 Err(Stop::Misfit(reason)) => PublishError::Schema { reason },
                 Err(Stop::Needs(name)) if let Some(reason) = self.lookups.failure(&name) => {
                     PublishError::SchemaUnknown { reason: reason.to_owned() }
@@ -176,7 +178,7 @@ impl Intake {
         }
         let mut walk = Walk::default();
         intake.look_at_all(&mut walk, request);
-        if !walk.is_final() || intake.has_left_out() {
+        if !walk.is_final() || intake.has_left_out {
             return Err(Unready::Waits);
         }
         intake.count(&mut walk);
@@ -217,13 +219,7 @@ impl Intake {
 
     fn is_slow(&self, bytes: usize) -> bool {
         let reads_all = || [&self.rules.value, &self.rules.key].into_iter().flatten().any(|it| it.reads_all());
-        bytes > INLINE_BYTES_MAX && reads_all() || self.has_left_out()
-    }
-
-    /// Whether a schema is too costly for the runtime's threads. From then on, all is read on a blocking one.
-    #[inline]
-    fn has_left_out(&self) -> bool {
-        [&self.value, &self.key].into_iter().flatten().any(Judge::has_left_out)
+        bytes > INLINE_BYTES_MAX && reads_all() || self.has_left_out
     }
 
     /// Repeats `read` until it lacks no schema.
@@ -246,7 +242,7 @@ impl Intake {
                 };
             } else {
                 result = read(self, &mut walk);
-                if self.has_left_out() {
+                if self.has_left_out {
                     continue;
                 }
             }
@@ -266,20 +262,23 @@ impl Intake {
     #[inline]
     pub(crate) fn look(&mut self, walk: &mut Walk, index: u32, content: Content<'_>) {
         match self.judge(content) {
-            Ok(()) => walk.counts[CheckResult::Passed as usize] += 1,
+            Ok(Judged::Passed) => walk.counts[CheckResult::Passed as usize] += 1,
+            Ok(Judged::LeftOut) => self.has_left_out = true,
             Err(stop) => self.note_stop(walk, index, stop),
         }
     }
 
     #[inline]
-    fn judge(&mut self, content: Content<'_>) -> Result<(), Stop> {
+    fn judge(&mut self, content: Content<'_>) -> Result<Judged, Stop> {
         let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
-        if let Some((judge, key)) = self.key.as_mut().zip(content.key()) {
-            judge.judge(part(key, KEY_ID_HEADER), &self.lookups)?;
+        if let Some((judge, key)) = self.key.as_mut().zip(content.key())
+            && judge.judge(part(key, KEY_ID_HEADER), &self.lookups)? == Judged::LeftOut
+        {
+            return Ok(Judged::LeftOut);
         }
         match self.value.as_mut().filter(|_| !content.is_tombstone()) {
             Some(judge) => judge.judge(part(content.value(), VALUE_ID_HEADER), &self.lookups),
-            None => Ok(()),
+            None => Ok(Judged::Passed),
         }
     }
 

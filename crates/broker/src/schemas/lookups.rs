@@ -58,11 +58,16 @@ impl Lookups {
         self.own.values().find_map(|answer| answer.as_ref().err().map(String::as_str))
     }
 
-    /// Asks again, unless the server's answer is younger.
+    /// Asks again, unless this request has done so, or the server's answer is younger.
     pub(super) async fn refresh(&mut self, name: SchemaName, age_max: Duration, deadline: Instant) {
-        let age = self.broker.node.schemas.known.lock().get(&name).map(|kept| kept.asked_at.elapsed());
-        if age.is_some_and(|age| age >= age_max) {
-            self.learn([name].into(), deadline).await;
+        // The first answer about a name may be the one that is at hand. It serves if the registry then fails.
+        for _ in 0..2 {
+            let age = self.broker.node.schemas.known.lock().get(&name).map(|kept| kept.asked_at.elapsed());
+            let was_asked = self.own.get(&name).is_some_and(|own| !own.as_ref().is_ok_and(|answer| !answer.is_fresh));
+            if was_asked || age.is_some_and(|age| age < age_max) {
+                return;
+            }
+            self.learn([name.clone()].into(), deadline).await;
         }
     }
 

@@ -27,7 +27,7 @@ const MEANINGFUL_HEADERS: [&[u8]; 5] = [
 ];
 const PREFIX: &str = "Kafka-";
 /// The value of [`KAFKA_NULL_HEADER`].
-pub(super) const NULL_MARK: &str = "true";
+const NULL_MARK: &str = "true";
 /// The size at which our records are split into several Kafka batches. Our batches can be larger than clients accept.
 const CONVERTED_BYTES_TARGET: usize = 1000 * 1000;
 /// What a record of a Kafka batch takes in our encoding besides its payload. An estimate.
@@ -226,12 +226,17 @@ impl RecordView<'_> {
 
     /// Whether Kafka's consumers get a null value: for one of our tombstones, and for a copy of a null.
     fn is_null(&self) -> bool {
-        let says_so = |(name, value): (&[u8], &[u8])| {
-            (name == TIME_TO_LIVE_HEADER.as_bytes() && self.key().is_some())
-                || (name == KAFKA_NULL_HEADER.as_bytes() && value == NULL_MARK.as_bytes())
-        };
-        self.value().is_empty() && self.headers().any(says_so)
+        self.value().is_empty() && empty_means_null(self.key().is_some(), self.headers())
     }
+}
+
+/// Whether the empty value of a message with these headers is no value at all. That holds for a tombstone, which has a
+/// key and a time to live, and for a copy of Kafka's null.
+pub fn empty_means_null<'a>(has_key: bool, mut headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> bool {
+    headers.any(|(name, value)| {
+        (name == TIME_TO_LIVE_HEADER.as_bytes() && has_key)
+            || (name == KAFKA_NULL_HEADER.as_bytes() && value == NULL_MARK.as_bytes())
+    })
 }
 
 /// Whether a Kafka header gets [`PREFIX`]. A name that looks like the result gets it too, so the way back is clear.

@@ -5,29 +5,36 @@ use std::time::Duration;
 
 use liftbridge_broker::{Intake, PublishError, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, RowEncoder, RowFault};
-use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
-use liftbridge_types::Message;
+use liftbridge_schemas::{Encoder, EncoderChoice, Misfit, RowRules};
+use liftbridge_types::{Header, Message};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 
 use super::plan::Plan;
 use crate::context::Caller;
-use crate::refusal::Refusal;
+use crate::refusal::{Code, Refusal};
+
+/// How old the latest version may be while it takes all rows. An outside registry is not asked more often anyway.
+const VERSION_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The schema of one request.
 pub(super) struct Fitting {
+    intake: Option<Intake>,
     encoder: Option<Encoder>,
-    only_counts: bool,
+    /// The choice of an encoder that may be outdated. The registry is asked about it at the first bad row.
+    unconfirmed: Option<EncoderChoice>,
     /// Why the encoder may not be the latest one. Then a bad row may be a good one of a later version.
     doubt: Option<Refusal>,
-    /// `None` if no row can be refused later.
-    rehearsal: Option<Intake>,
+    /// Whether a row can be refused later.
+    rehearses: bool,
 }
 
 impl Fitting {
     pub(super) async fn new(caller: &Caller, stream: &StreamOutline, plan: &Plan) -> Result<Self, Refusal> {
         let (mut intake, layout) = (caller.broker.schemas().rehearsal(stream), &plan.options.layout);
-        // An outside registry is asked once a second at most. Only a field that would be dropped is worth a wait.
+        // A field that would be dropped is worth a wait.
         let may_be_old = caller.broker.schemas().is_outside() && !plan.drops_extra;
-        let age_max = if may_be_old { Duration::from_secs(1) } else { Duration::ZERO };
+        let age_max = if may_be_old { VERSION_AGE_MAX } else { Duration::ZERO };
         let encoder = match intake.as_mut().filter(|_| layout.format() != Format::Raw) {
             Some(intake) => {
                 Box::pin(intake.encoder(&plan.schema, age_max)).await.map_err(|error| Refusal::from(&error))?
@@ -40,13 +47,15 @@ impl Fitting {
                          see `liftbridge-admin streams alter --schema-check`";
             return Err(Refusal::bad_parameter(error));
         }
-        let doubt = intake.as_ref().and_then(Intake::doubt).filter(|_| !only_counts).map(|it| Refusal::from(&it));
+        let intake = intake.filter(|_| !only_counts);
+        let doubt = intake.as_ref().and_then(Intake::doubt).map(|it| Refusal::from(&it));
         if let Some(doubt) = doubt.as_ref().filter(|_| plan.drops_extra) {
             return Err(doubt.clone());
         }
         let encodes_all = encoder.is_some() && !matches!(layout, Layout::Json(json) if json.as_messages);
-        let rehearsal = intake.filter(|intake| !only_counts && (!encodes_all || intake.checks_keys()));
-        Ok(Self { encoder, only_counts, doubt, rehearsal })
+        let rehearses = !encodes_all || intake.as_ref().is_some_and(Intake::checks_keys);
+        let unconfirmed = (may_be_old && encoder.is_some()).then(|| plan.schema.clone());
+        Ok(Self { intake, encoder, unconfirmed, doubt, rehearses })
     }
 
     pub(super) fn schema_id(&self) -> Option<i32> {
@@ -61,15 +70,9 @@ impl Fitting {
             // The schema gives the types.
             (csv.default_type, rules.is_csv) = (ColumnType::Text, true);
         }
-        let only_counts = self.only_counts;
         let encode: RowEncoder = Box::new(move |JsonRow { value, headers, decimal_sign }| {
-            match encoder.encode(value, headers, RowRules { decimal_sign, ..rules }) {
-                Ok(encoded) => *value = encoded,
-                // The check counts it.
-                Err(_) if only_counts => {}
-                Err(misfit) => return Err(RowFault { column: misfit.field(), reason: misfit.reason().to_owned() }),
-            }
-            Ok(())
+            let encoded = encode(&encoder, value, headers, RowRules { decimal_sign, ..rules });
+            encoded.map_err(|misfit| RowFault { column: misfit.field(), reason: misfit.reason().to_owned() })
         });
         Parser::new(options).encoding(Some(encode))
     }
@@ -83,10 +86,11 @@ impl Fitting {
         parser: &mut Parser,
         row: &mut Result<(u32, Message), BadRow>,
     ) -> Result<(), Refusal> {
-        if let (Some(doubt), Err(_)) = (&self.doubt, &*row) {
-            return Err(doubt.clone());
+        let Some(intake) = &mut self.intake else { return Ok(()) };
+        let Ok((_, message)) = &*row else { return Box::pin(self.confirm_encoder()).await };
+        if !self.rehearses {
+            return Ok(());
         }
-        let (Some(intake), Ok((_, message))) = (&mut self.rehearsal, &*row) else { return Ok(()) };
         match Box::pin(intake.rehearse(message)).await {
             Ok(()) => {}
             Err(PublishError::Schema { reason }) => *row = Err(parser.refuse_last(reason)),
@@ -95,8 +99,43 @@ impl Fitting {
         Ok(())
     }
 
+    /// A row is bad for good only if the latest version refuses it.
+    async fn confirm_encoder(&mut self) -> Result<(), Refusal> {
+        if let Some((choice, intake)) = self.unconfirmed.take().zip(self.intake.as_mut()) {
+            let latest = intake.encoder(&choice, Duration::ZERO).await.map_err(|error| Refusal::from(&error))?;
+            let is_outdated = latest.as_ref().map(Encoder::id) != self.encoder.as_ref().map(Encoder::id);
+            let outdated = || PublishError::SchemaUnknown { reason: "the subject has just got a new version".into() };
+            self.doubt = intake.doubt().or(is_outdated.then(outdated)).map(|it| Refusal::from(&it));
+        }
+        self.doubt.clone().map_or(Ok(()), Err)
+    }
+
     /// All rows have passed.
     pub(super) fn end_rehearsal(&mut self) {
-        self.rehearsal = None;
+        self.rehearses = false;
     }
+}
+
+/// Encodes a single message by the latest version, unless its stream has no use for that.
+pub(crate) async fn encode_message(mut intake: Intake, mut message: Message) -> Result<Message, Refusal> {
+    let (mut value, mut age_max) = (message.value.to_vec(), VERSION_AGE_MAX);
+    loop {
+        let encoder = intake.encoder(&EncoderChoice::default(), age_max).await.map_err(|it| Refusal::from(&it))?;
+        let Some(encoder) = encoder else { return Ok(message) };
+        match encode(&encoder, &mut value, &mut message.headers, RowRules::default()) {
+            Ok(()) => return Ok(Message { value: value.into(), ..message }),
+            Err(_) if !age_max.is_zero() => age_max = Duration::ZERO,
+            Err(_) if let Some(doubt) = intake.doubt() => return Err((&doubt).into()),
+            Err(misfit) => {
+                return Err(Refusal::new(Code::BadRow, misfit.under(format_args!("schema {}", encoder.id()))));
+            }
+        }
+    }
+}
+
+/// With a costly schema, another thread takes over the other tasks of this one.
+fn encode(encoder: &Encoder, row: &mut Vec<u8>, headers: &mut Vec<Header>, rules: RowRules) -> Result<(), Misfit> {
+    let mut encode = || encoder.encode(row, headers, rules);
+    let is_shared = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+    if encoder.is_costly() && is_shared() { block_in_place(encode) } else { encode() }
 }

@@ -30,8 +30,6 @@ pub(super) struct SchemaArguments {
 pub(super) struct SchemaEncoding {
     encoder: Encoder,
     rules: RowRules,
-    /// Whether a row that does not fit stays JSON. The stream counts it.
-    only_counts: bool,
 }
 
 impl SchemaEncoding {
@@ -56,7 +54,7 @@ impl SchemaEncoding {
         };
         let encoder = KnownSchemas::new(client).give_to(|answers| Encoder::new(&rule, &choice, answers)).await;
         let encoder = match encoder {
-            Ok(encoder) => encoder,
+            Ok(encoder) => encoder.keeping_misfits(only_counts),
             Err(reason) if only_counts && !is_asked_for => {
                 failure::warn(&cannot(reason).to_string());
                 return Ok(None);
@@ -64,7 +62,7 @@ impl SchemaEncoding {
             Err(reason) => return Err(cannot(with_flags(&reason))),
         };
         let drops_extra = schema.extra.as_deref() == Some("drop");
-        Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra }, only_counts }))
+        Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra } }))
     }
 
     /// The last step of the parser of CSV.
@@ -86,12 +84,8 @@ impl SchemaEncoding {
     }
 
     fn encode_row(&self, JsonRow { value, headers, decimal_sign }: JsonRow<'_>) -> Result<(), RowFault> {
-        match self.encoder.encode(value, headers, RowRules { decimal_sign, ..self.rules }) {
-            Ok(encoded) => *value = encoded,
-            Err(_) if self.only_counts => {}
-            Err(misfit) => return Err(RowFault { column: misfit.field(), reason: with_flags(misfit.reason()) }),
-        }
-        Ok(())
+        let encoded = self.encoder.encode(value, headers, RowRules { decimal_sign, ..self.rules });
+        encoded.map_err(|misfit| RowFault { column: misfit.field(), reason: with_flags(misfit.reason()) })
     }
 }
 

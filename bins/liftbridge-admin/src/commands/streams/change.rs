@@ -4,7 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use liftbridge_client::{Client, PartitionId, Partitions, ReplicaChange, SettingOverrides, StreamSetting};
 use serde::Serialize;
 
-use super::checks::CheckArguments;
+use super::checks::{CheckArguments, warn_of_refusals};
 use super::create::SettingArguments;
 use super::name::StreamNameArguments;
 use crate::confirmation::TerminalConfirmationArguments;
@@ -87,6 +87,7 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
     // First, so that a server without schemas changes nothing.
     if let Some(checks) = checks {
         client.alter_stream_checks(arguments.name.get(), checks).await?;
+        warn_of_refusals(client, arguments.name.get()).await;
     }
     if let Some(factor) = arguments.replication_factor {
         let change = ReplicaChange::ReplicationFactor { stream: arguments.name.get().to_owned(), factor };

@@ -1,9 +1,12 @@
 //! The checks of a stream against schemas: their flags, and how `streams describe` shows them.
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use liftbridge_client::{CheckChanges, SchemaCheck, SchemaSettings};
+use liftbridge_client::{CheckChanges, Client, SchemaCheck, SchemaSettings};
+use liftbridge_schemas::PartRule;
 use serde::Serialize;
 
+use crate::failure;
+use crate::known_schemas::KnownSchemas;
 use crate::output::table;
 
 #[derive(Debug, clap::Args)]
@@ -40,6 +43,18 @@ impl CheckArguments {
         changes = self.schema_key_subject.into_iter().fold(changes, CheckChanges::key_subject);
         changes = self.schema_failures.into_iter().fold(changes, |changes, rule| changes.only_count(rule == "count"));
         (changes != CheckChanges::new()).then_some(changes)
+    }
+}
+
+/// Warns if the check `plain` lacks a schema that it can use. Unlike a serializer, its publishers register none.
+pub(super) async fn warn_of_refusals(client: &Client, stream: &str) {
+    let Ok(checks) = client.stream_checks(stream).await else { return };
+    let rules = [PartRule::of_values(stream, &checks.value), PartRule::of_keys(stream, &checks.key)];
+    for (rule, part) in rules.into_iter().zip([&checks.value, &checks.key]) {
+        let Some(rule) = rule.filter(|_| part.check == SchemaCheck::Plain) else { continue };
+        if let Err(reason) = KnownSchemas::new(client).give_to(|answers| rule.latest(answers)).await {
+            failure::warn(&format!("no message passes this check now: {reason}"));
+        }
     }
 }
 

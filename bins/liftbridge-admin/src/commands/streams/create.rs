@@ -8,7 +8,7 @@ use liftbridge_client::{
 };
 use serde::Serialize;
 
-use super::checks::CheckArguments;
+use super::checks::{CheckArguments, warn_of_refusals};
 use super::name::StreamNameArguments;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -112,6 +112,7 @@ struct CreatedView<'a> {
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let CreateArguments { name, subject, group, partitions, replication_factor, settings, checks } = arguments;
     let (name, checks) = (name.get(), checks.changes());
+    let is_checked = checks.is_some();
     let mut stream = NewStream::new(name).group(group).partitions(partitions).settings(settings.into());
     if let Some(subject) = subject {
         stream = stream.subject(subject);
@@ -120,6 +121,9 @@ pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mu
         Some(factor) => create(client, stream.replication_factor(factor), checks).await.map(|()| factor)?,
         None => ReplicationFactor::Count(create_with_default_replicas(client, name, stream, checks).await?),
     };
+    if is_checked {
+        warn_of_refusals(client, name).await;
+    }
     let (replicas, replicas_text) = match factor {
         ReplicationFactor::Count(..=1) => (Some(1), String::new()),
         ReplicationFactor::Count(count) => (Some(count), format!(", replicas: {count}")),

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use liftbridge_client::{Client, ReceivedMessage};
-use liftbridge_commitlog::KAFKA_NULL_HEADER;
+use liftbridge_commitlog::empty_means_null;
 use liftbridge_schemas::{Decoded, Decoder, Part, PartRule, VALUE_ID_HEADER};
-use liftbridge_types::TIME_TO_LIVE_HEADER;
 
 use crate::failure::Failure;
 use crate::known_schemas::{KnownSchemas, checks_of};
@@ -24,13 +23,11 @@ impl Decoding {
 
     /// The JSON of a message, or why there is none. `None` for a tombstone.
     pub(super) async fn decode(&mut self, message: &ReceivedMessage) -> Option<Result<Decoded, String>> {
-        let header = message.headers.get(VALUE_ID_HEADER).map(AsRef::as_ref);
-        let has = |name: &str| message.headers.contains_key(name);
-        let is_null = has(TIME_TO_LIVE_HEADER) && message.key.is_some() || has(KAFKA_NULL_HEADER);
-        if message.value.is_empty() && (is_null || header.is_none() && !self.decoder.is_plain()) {
+        let value = Part { bytes: &message.value, header: message.headers.get(VALUE_ID_HEADER).map(AsRef::as_ref) };
+        let headers = message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..]));
+        if !self.decoder.has_work(value, || empty_means_null(message.key.is_some(), headers)) {
             return None;
         }
-        let value = Part { bytes: &message.value, header };
         Some(self.schemas.give_to(|answers| self.decoder.decode(value, answers)).await)
     }
 }

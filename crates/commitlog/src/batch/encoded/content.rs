@@ -73,15 +73,9 @@ impl<'a> Content<'a> {
     pub fn is_tombstone(self) -> bool {
         match self.encoding {
             Encoding::Kafka(record) => record.value.is_none(),
-            _ => {
-                let removes_key =
-                    || self.key().is_some() && self.header(liftbridge_types::TIME_TO_LIVE_HEADER.as_bytes()).is_some();
-                let copies_null = || {
-                    self.last_header(crate::KAFKA_NULL_HEADER.as_bytes())
-                        == Some(crate::batch::kafka_body::NULL_MARK.as_bytes())
-                };
-                self.value().is_empty() && (removes_key() || copies_null())
-            }
+            _ if !self.value().is_empty() => false,
+            Encoding::Single(message) => crate::empty_means_null(message.key.is_some(), message.header_pairs()),
+            Encoding::Native(record) => crate::empty_means_null(record.key.is_some(), record.headers()),
         }
     }
 

@@ -4,15 +4,13 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::{Acked, Duplicate, PublishError, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
 use liftbridge_gate::{Delay, Pass};
 use liftbridge_ingest_formats::JsonMessage;
-use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
-use liftbridge_types::AckPolicy;
+use liftbridge_types::{AckPolicy, Message};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use slab::Slab;
@@ -21,30 +19,19 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::link::error_frame;
 use crate::context::Api;
 use crate::parameters::{ACK_POLICIES, ack_policy};
-use crate::publish::{partition_of_key, publish_of};
+use crate::publish::{encode_message, partition_of_key, publish_of};
 use crate::read::source::Source;
 use crate::refusal::{Code, Refusal};
 
 /// How many publishes may wait for their answer. At this limit the server reads no more frames.
 const WINDOW_MESSAGES: usize = 4096;
-/// The registry is not asked for each message whether there is a later version.
-const SCHEMA_AGE_MAX: Duration = Duration::from_secs(1);
 /// The longest id, as JSON. The server keeps it until the answer leaves.
 const ID_BYTES_MAX: usize = 256;
-
-/// What encodes the member `json` on a stream with checks.
-#[derive(Default)]
-struct Encoding {
-    encoder: Option<Encoder>,
-    only_counts: bool,
-    /// Why it may not be the latest one.
-    doubt: Option<PublishError>,
-}
 
 /// A message whose schema is being looked up.
 struct Held {
     json: Box<RawValue>,
-    encoding: BoxFuture<'static, Result<Encoding, Refusal>>,
+    encoding: BoxFuture<'static, Result<Option<Message>, Refusal>>,
 }
 
 pub(super) struct Publishes<'a> {
@@ -107,29 +94,25 @@ impl<'a> Publishes<'a> {
     /// Takes a message in. Call [`Publishes::hand_over`] when no more are at hand.
     pub(super) fn add(&mut self, json: &RawValue) {
         let intake = self.source.caller.broker.schemas().rehearsal(&self.source.stream);
-        let Some(mut intake) = intake.filter(|_| JsonMessage::parse(json.get()).is_ok_and(|it| it.has_json())) else {
-            return self.add_with(json, Ok(Encoding::default()));
+        let row = || JsonMessage::parse(json.get()).ok().filter(JsonMessage::has_json)?.into_message().ok();
+        let Some(encoding) = intake.and_then(|intake| Some(encode_message(intake, row()?))) else {
+            return self.add_with(json, Ok(None));
         };
-        let mut encoding = Box::pin(async move {
-            let encoder = intake
-                .encoder(&EncoderChoice::default(), SCHEMA_AGE_MAX)
-                .await
-                .map_err(|error| Refusal::from(&error))?;
-            Ok(Encoding { encoder, only_counts: intake.only_counts(), doubt: intake.doubt() })
-        });
+        let mut encoding = Box::pin(encoding.map_ok(Some));
         match encoding.as_mut().now_or_never() {
             Some(encoding) => self.add_with(json, encoding),
             None => self.held = Some(Held { json: json.to_owned(), encoding }),
         }
     }
 
-    fn add_with(&mut self, json: &RawValue, encoding: Result<Encoding, Refusal>) {
+    /// `encoded` has the message if the stream's schema has encoded its `json`.
+    fn add_with(&mut self, json: &RawValue, encoded: Result<Option<Message>, Refusal>) {
         #[derive(Deserialize)]
         struct WithId<'a> {
             #[serde(borrow)]
             id: &'a RawValue,
         }
-        if let Err(refusal) = encoding.and_then(|encoding| self.publish(json, &encoding)) {
+        if let Err(refusal) = encoded.and_then(|encoded| self.publish(json, encoded)) {
             let id = serde_json::from_str::<WithId<'_>>(json.get()).ok().map(|it| it.id);
             let id = id.filter(|id| id.get().len() <= ID_BYTES_MAX).unwrap_or(RawValue::NULL);
             self.refused.push(error_frame(Some(id), &refusal));
@@ -194,7 +177,7 @@ impl<'a> Publishes<'a> {
         self.refused.drain(..).chain(self.pending.drain().map(|(id, _)| error_frame(Some(&id), &refusal))).collect()
     }
 
-    fn publish(&mut self, json: &RawValue, encoding: &Encoding) -> Result<(), Refusal> {
+    fn publish(&mut self, json: &RawValue, encoded: Option<Message>) -> Result<(), Refusal> {
         let bad = |error: String| Refusal::new(Code::BadRow, error);
         let written = JsonMessage::parse(json.get()).map_err(bad)?;
         let (id, partition) = (written.id.unwrap_or(RawValue::NULL), written.partition.or(self.partition));
@@ -203,15 +186,7 @@ impl<'a> Publishes<'a> {
         }
         let policy = written.ack.as_deref().map_or(Some(AckPolicy::All), ack_policy);
         let policy = policy.ok_or_else(|| Refusal::bad_parameter(format!("`ack` must be {ACK_POLICIES}")))?;
-        let (mut message, stream) = (written.into_message().map_err(bad)?, &self.source.stream);
-        if let Some(encoder) = &encoding.encoder {
-            match encoder.encode(&message.value, &mut message.headers, RowRules::default()) {
-                Ok(value) => message.value = value.into(),
-                Err(_) if encoding.only_counts => {}
-                Err(_) if let Some(doubt) = &encoding.doubt => return Err(doubt.into()),
-                Err(misfit) => return Err(bad(misfit.under(format_args!("schema {}", encoder.id())))),
-            }
-        }
+        let (message, stream) = (encoded.map_or_else(|| written.into_message(), Ok).map_err(bad)?, &self.source.stream);
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));

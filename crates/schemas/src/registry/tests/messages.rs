@@ -84,7 +84,7 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
         // The second time, the judge remembers the schema.
         for _ in 0..2 {
             let found = judge.judge(Part { bytes, header: None }, &registry);
-            table.verdict(bytes, found.map_err(|stop| format!("{stop:?}")), wanted);
+            table.verdict(bytes, found.map(drop).map_err(|stop| format!("{stop:?}")), wanted);
         }
     }
 }
@@ -93,7 +93,7 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
 fn the_header_wins_and_a_stale_answer_refuses_nothing() {
     let (stale, mut judge) = (Stale(registry()), Judge::new(rule("a", SchemaCheck::Full, "%-value")));
     let header = [&[1][..], &stale.0.state.schemas[&2].guid.to_be_bytes()].concat();
-    assert_eq!(judge.judge(Part { bytes: b"\x06", header: Some(&header) }, &stale), Ok(()));
+    assert_eq!(judge.judge(Part { bytes: b"\x06", header: Some(&header) }, &stale), Ok(crate::Judged::Passed));
     assert!(matches!(
         judge.judge(Part { bytes: b"\0\0\0\0\x02\x06", header: Some(&header) }, &stale),
         Err(Stop::Misfit(_))
@@ -116,8 +116,8 @@ fn an_encoded_row_names_its_schema_and_is_decoded() {
     for (check, version, message, row, bytes, id) in cases {
         let (rule, choice) = (rule("p", check, "%-value"), EncoderChoice { version, message: message.map(Into::into) });
         let mut headers = vec![Header { name: VALUE_ID_HEADER.into(), value: "other".into() }];
-        let value =
-            Encoder::new(&rule, &choice, &registry).unwrap().encode(row.as_bytes(), &mut headers, JSON).unwrap();
+        let mut value = row.as_bytes().to_vec();
+        Encoder::new(&rule, &choice, &registry).unwrap().encode(&mut value, &mut headers, JSON).unwrap();
         assert_eq!((&*value, headers.len()), (bytes, 0));
         let decoded = Decoder::new(Some(rule)).decode(Part { bytes, header: None }, &registry).unwrap();
         assert_eq!((&*decoded.json, decoded.schema_id), (row, id));

@@ -162,7 +162,7 @@ async fn check_rows(
     let mut count = 0;
     for piece in held.pieces().map(Some).chain([None]) {
         feed(parser, piece);
-        while let Some(mut row) = routing.next_row(parser) {
+        while let Some(mut row) = fitting.next_row(routing, parser).await {
             expansion::check(parser, sent_bytes, owner)?;
             fitting.rehearse(parser, &mut row).await?;
             match row {
@@ -207,7 +207,7 @@ async fn pass_rows(
         };
         feed(parser, piece.as_deref());
         storing.follow(parser, body.sent_bytes()).await?;
-        while let Some(mut row) = routing.next_row(parser) {
+        while let Some(mut row) = fitting.next_row(routing, parser).await {
             storing.follow(parser, body.sent_bytes()).await?;
             fitting.rehearse(parser, &mut row).await?;
             storing.add(row).await?;

@@ -11,6 +11,8 @@ use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
 use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
 use liftbridge_types::{Message, SchemaName};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
@@ -108,9 +110,11 @@ impl Intake {
         Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false, has_left_out: false }
     }
 
-    /// Sets `is_stalled` while the registry is slow.
+    /// For messages that cannot wait long: sets `is_stalled` while the registry is slow. They do not wait for the next
+    /// turn at an outside registry, so one wrong publisher does not hold up the others.
     pub(crate) fn tell_stalls_to(&mut self, is_stalled: &tokio::sync::watch::Sender<bool>) {
         self.lookups.is_stalled = Some(is_stalled.clone());
+        self.lookups.trusts_recent |= self.lookups.broker.schemas().is_outside();
     }
 
     /// Whether a message that does not fit is stored.
@@ -151,6 +155,15 @@ impl Intake {
             };
             return if self.rules.only_counts && *choice == EncoderChoice::default() { Ok(None) } else { Err(refusal) };
         }
+    }
+
+    /// Runs `work`, which uses `encoder`. With a costly schema it waits for its turn, and holds up no other task.
+    pub async fn encoding<T>(&self, encoder: &Encoder, work: impl FnOnce() -> T) -> T {
+        if !encoder.is_costly() || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
+            return work();
+        }
+        let _turn = self.lookups.broker.node.schemas.computations.acquire().await;
+        block_in_place(work)
     }
 
     /// Why the encoder may be outdated. A row that it cannot take must then get this, which clients repeat.

@@ -26,8 +26,8 @@ const ANSWERS_MAX: usize = 1024;
 pub(super) struct Lookups {
     pub(super) broker: Broker,
     own: BTreeMap<SchemaName, Result<Answer, String>>,
-    /// Whether an answer of the last second counts as fresh, because it causes no refusal.
-    trusts_recent: bool,
+    /// Whether an answer of the last second counts as fresh.
+    pub(super) trusts_recent: bool,
     pub(super) is_stalled: Option<watch::Sender<bool>>,
 }
 

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use liftbridge_broker::{Intake, PublishError, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, RowEncoder, RowFault};
-use liftbridge_schemas::{Encoder, EncoderChoice, Misfit, RowRules};
-use liftbridge_types::{Header, Message};
-use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::block_in_place;
+use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
+use liftbridge_types::Message;
 
 use super::plan::Plan;
+use super::routing::Routing;
 use crate::context::Caller;
 use crate::refusal::{Code, Refusal};
 
-/// How old the latest version may be while it takes all rows. An outside registry is not asked more often anyway.
+/// How old the latest version of an outside registry may be. A younger one would need a wait.
 const VERSION_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The schema of one request.
@@ -47,14 +46,13 @@ impl Fitting {
                          see `liftbridge-admin streams alter --schema-check`";
             return Err(Refusal::bad_parameter(error));
         }
-        let intake = intake.filter(|_| !only_counts);
-        let doubt = intake.as_ref().and_then(Intake::doubt).map(|it| Refusal::from(&it));
+        let doubt = intake.as_ref().and_then(Intake::doubt).filter(|_| !only_counts).map(|it| Refusal::from(&it));
         if let Some(doubt) = doubt.as_ref().filter(|_| plan.drops_extra) {
             return Err(doubt.clone());
         }
         let encodes_all = encoder.is_some() && !matches!(layout, Layout::Json(json) if json.as_messages);
-        let rehearses = !encodes_all || intake.as_ref().is_some_and(Intake::checks_keys);
-        let unconfirmed = (may_be_old && encoder.is_some()).then(|| plan.schema.clone());
+        let rehearses = !only_counts && (!encodes_all || intake.as_ref().is_some_and(Intake::checks_keys));
+        let unconfirmed = (may_be_old && !only_counts && encoder.is_some()).then(|| plan.schema.clone());
         Ok(Self { intake, encoder, unconfirmed, doubt, rehearses })
     }
 
@@ -71,10 +69,22 @@ impl Fitting {
             (csv.default_type, rules.is_csv) = (ColumnType::Text, true);
         }
         let encode: RowEncoder = Box::new(move |JsonRow { value, headers, decimal_sign }| {
-            let encoded = encode(&encoder, value, headers, RowRules { decimal_sign, ..rules });
+            let encoded = encoder.encode(value, headers, RowRules { decimal_sign, ..rules });
             encoded.map_err(|misfit| RowFault { column: misfit.field(), reason: misfit.reason().to_owned() })
         });
         Parser::new(options).encoding(Some(encode))
+    }
+
+    /// The parser's next row with its partition.
+    pub(super) async fn next_row(
+        &self,
+        routing: Routing<'_>,
+        parser: &mut Parser,
+    ) -> Option<Result<(u32, Message), BadRow>> {
+        match self.intake.as_ref().zip(self.encoder.as_ref()) {
+            Some((intake, encoder)) => intake.encoding(encoder, || routing.next_row(parser)).await,
+            None => routing.next_row(parser),
+        }
     }
 
     /// Makes the parser's last row a bad one if the stream would refuse it.
@@ -116,26 +126,33 @@ impl Fitting {
     }
 }
 
-/// Encodes a single message by the latest version, unless its stream has no use for that.
-pub(crate) async fn encode_message(mut intake: Intake, mut message: Message) -> Result<Message, Refusal> {
-    let (mut value, mut age_max) = (message.value.to_vec(), VERSION_AGE_MAX);
+/// Encodes a single message by the version at hand. If it does not fit, the registry is asked for a later one.
+pub(crate) async fn encode_message(
+    mut intake: Intake,
+    is_outside: bool,
+    mut message: Message,
+) -> Result<Message, Refusal> {
+    let (mut value, mut asks) = (message.value.to_vec(), false);
     loop {
+        let age_max = if !asks {
+            Duration::MAX
+        } else if is_outside {
+            VERSION_AGE_MAX
+        } else {
+            Duration::ZERO
+        };
         let encoder = intake.encoder(&EncoderChoice::default(), age_max).await.map_err(|it| Refusal::from(&it))?;
-        let Some(encoder) = encoder else { return Ok(message) };
-        match encode(&encoder, &mut value, &mut message.headers, RowRules::default()) {
+        let Some(encoder) = encoder.map(|it| it.keeping_misfits(asks && intake.only_counts())) else {
+            return Ok(message);
+        };
+        match intake.encoding(&encoder, || encoder.encode(&mut value, &mut message.headers, RowRules::default())).await
+        {
             Ok(()) => return Ok(Message { value: value.into(), ..message }),
-            Err(_) if !age_max.is_zero() => age_max = Duration::ZERO,
+            Err(_) if !asks => asks = true,
             Err(_) if let Some(doubt) = intake.doubt() => return Err((&doubt).into()),
             Err(misfit) => {
                 return Err(Refusal::new(Code::BadRow, misfit.under(format_args!("schema {}", encoder.id()))));
             }
         }
     }
-}
-
-/// With a costly schema, another thread takes over the other tasks of this one.
-fn encode(encoder: &Encoder, row: &mut Vec<u8>, headers: &mut Vec<Header>, rules: RowRules) -> Result<(), Misfit> {
-    let mut encode = || encoder.encode(row, headers, rules);
-    let is_shared = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-    if encoder.is_costly() && is_shared() { block_in_place(encode) } else { encode() }
 }

@@ -330,3 +330,14 @@ proptest! {
         try_schema(Protobuf, &quoted(&text));
     }
 }
+
+#[test]
+fn a_row_of_defaults_without_an_id_does_not_become_a_tombstone() {
+    for (field, wanted) in [("int32", Some(&[8, 0][..])), ("float", Some(&[13, 0, 0, 0, 0])), ("optional int32", None)]
+    {
+        let text = format!(r#"syntax = "proto3"; message M {{ {field} a = 1; }}"#);
+        let (schema, mut value) = (crate::testing::schema(liftbridge_types::SchemaType::Protobuf, &text), Vec::new());
+        let encoded = schema.encode(crate::RecordType(0), "{}", crate::RowRules::default(), &mut value);
+        assert_eq!(encoded.ok().map(|()| &value[..]), wanted, "{field}");
+    }
+}

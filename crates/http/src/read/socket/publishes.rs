@@ -93,9 +93,11 @@ impl<'a> Publishes<'a> {
 
     /// Takes a message in. Call [`Publishes::hand_over`] when no more are at hand.
     pub(super) fn add(&mut self, json: &RawValue) {
-        let intake = self.source.caller.broker.schemas().rehearsal(&self.source.stream);
+        let schemas = self.source.caller.broker.schemas();
+        let intake = schemas.rehearsal(&self.source.stream);
         let row = || JsonMessage::parse(json.get()).ok().filter(JsonMessage::has_json)?.into_message().ok();
-        let Some(encoding) = intake.and_then(|intake| Some(encode_message(intake, row()?))) else {
+        let Some(encoding) = intake.and_then(|intake| Some(encode_message(intake, schemas.is_outside(), row()?)))
+        else {
             return self.add_with(json, Ok(None));
         };
         let mut encoding = Box::pin(encoding.map_ok(Some));

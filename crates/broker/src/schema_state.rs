@@ -95,6 +95,8 @@ pub(crate) struct SchemaState {
     pub(crate) attempts: Mutex<BTreeMap<SchemaName, Arc<tokio::sync::Mutex<Option<Attempt>>>>>,
     pub(crate) requests: Semaphore,
     pub(crate) computations: Arc<Semaphore>,
+    /// The turns of rows with a costly schema.
+    pub(crate) encodings: Semaphore,
     /// This server's changes take turns, so that they do not spoil each other's offsets.
     pub(crate) writing: tokio::sync::Mutex<()>,
     /// Why the last request to an outside registry has failed.
@@ -112,6 +114,7 @@ impl SchemaState {
             attempts: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
             computations: Arc::new(Semaphore::new(COMPUTATIONS_MAX)),
+            encodings: Semaphore::new(COMPUTATIONS_MAX),
             writing: tokio::sync::Mutex::default(),
             outage: Mutex::default(),
             disagreement: Mutex::default(),

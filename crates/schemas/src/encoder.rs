@@ -87,7 +87,8 @@ impl Encoder {
         let mut value = Vec::with_capacity(self.prefix.len() + row.len());
         value.extend_from_slice(&self.prefix);
         let text = str::from_utf8(row).map_err(|_| Misfit::new("the row is not UTF-8"));
-        match text.and_then(|text| self.schema.encode(self.record, text, rules, &mut value)) {
+        let encoded = text.and_then(|text| self.schema.encode(self.record, text, rules, &mut value));
+        match encoded.and_then(|()| self.schema.fill_empty(self.record, &mut value)) {
             Ok(()) => *row = value,
             Err(_) if self.keeps_misfits => return Ok(()),
             Err(misfit) => return Err(misfit),

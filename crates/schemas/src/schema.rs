@@ -118,6 +118,14 @@ impl Schema {
         }
     }
 
+    /// Gives a value without any byte some, because it would delete its key. Only Protobuf without an id has such values.
+    pub(crate) fn fill_empty(&self, record: RecordType, value: &mut Vec<u8>) -> Result<(), Misfit> {
+        match &self.language {
+            Language::Protobuf(file) if value.is_empty() => file.write_a_default(record, value),
+            _ => Ok(()),
+        }
+    }
+
     /// The full name of an Avro type or a Protobuf message, or the `title` of a JSON Schema.
     pub(crate) fn record_name(&self, record: RecordType) -> &str {
         match &self.language {

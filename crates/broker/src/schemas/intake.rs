@@ -162,7 +162,7 @@ impl Intake {
         if !encoder.is_costly() || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
             return work();
         }
-        let _turn = self.lookups.broker.node.schemas.computations.acquire().await;
+        let _turn = self.lookups.broker.node.schemas.encodings.acquire().await;
         block_in_place(work)
     }
 

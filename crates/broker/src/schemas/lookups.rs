@@ -101,7 +101,8 @@ impl Find for Lookups {
         }
         let mut known = self.broker.node.schemas.known.lock();
         let kept = known.get(name)?;
-        if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= REFRESH_INTERVAL {
+        let interval = if matches!(name, SchemaName::Latest(_)) { ASK_INTERVAL } else { REFRESH_INTERVAL };
+        if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
             kept.refreshed_at = Instant::now();
             let (broker, name) = (self.broker.clone(), name.clone());
             self.broker.node.runtime.spawn(async move { broker.schemas().answer(name, true).await });

@@ -26,27 +26,28 @@ impl Protobuf {
     ) -> Result<(), Misfit> {
         let start = bytes.len();
         message(&self.layouts[record.0].descriptor, row, rules)?.encode(bytes).map_err(Misfit::new)?;
-        if bytes.is_empty() {
-            write_a_default(&self.layouts[record.0].descriptor, bytes)?;
-        }
         // This finds a missing `required` field.
         self.check(record, &bytes[start..])
     }
-}
 
-/// A value without any byte would delete its key. So one field spells out its default, which changes nothing.
-fn write_a_default(descriptor: &MessageDescriptor, bytes: &mut Vec<u8>) -> Result<(), Misfit> {
-    let field = descriptor.fields().find(|it| !it.supports_presence() && !it.is_list() && !it.is_map());
-    let field = field.ok_or_else(|| Misfit::new("it has no field, and an empty value would delete its key"))?;
-    let (wire_type, zero_count) = match field.kind() {
-        Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => (WireType::SixtyFourBit, 8),
-        Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => (WireType::ThirtyTwoBit, 4),
-        Kind::String | Kind::Bytes => (WireType::LengthDelimited, 1),
-        _ => (WireType::Varint, 1),
-    };
-    encode_key(field.number(), wire_type, bytes);
-    bytes.resize(bytes.len() + zero_count, 0);
-    Ok(())
+    /// Spells out the default of one field, which changes nothing.
+    pub(crate) fn write_a_default(&self, record: RecordType, bytes: &mut Vec<u8>) -> Result<(), Misfit> {
+        let field = self.layouts[record.0]
+            .descriptor
+            .fields()
+            .find(|it| !it.supports_presence() && !it.is_list() && !it.is_map());
+        let field =
+            field.ok_or_else(|| Misfit::new("the row sets no field, and an empty value would delete its key"))?;
+        let (wire_type, zero_count) = match field.kind() {
+            Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => (WireType::SixtyFourBit, 8),
+            Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => (WireType::ThirtyTwoBit, 4),
+            Kind::String | Kind::Bytes => (WireType::LengthDelimited, 1),
+            _ => (WireType::Varint, 1),
+        };
+        encode_key(field.number(), wire_type, bytes);
+        bytes.resize(bytes.len() + zero_count, 0);
+        Ok(())
+    }
 }
 
 fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Misfit> {

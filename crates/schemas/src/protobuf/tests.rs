@@ -337,7 +337,7 @@ fn a_row_of_defaults_without_an_id_does_not_become_a_tombstone() {
     {
         let text = format!(r#"syntax = "proto3"; message M {{ {field} a = 1; }}"#);
         let (schema, mut value) = (crate::testing::schema(liftbridge_types::SchemaType::Protobuf, &text), Vec::new());
-        let encoded = schema.encode(crate::RecordType(0), "{}", crate::RowRules::default(), &mut value);
+        let encoded = schema.fill_empty(crate::RecordType(0), &mut value);
         assert_eq!(encoded.ok().map(|()| &value[..]), wanted, "{field}");
     }
 }

@@ -103,7 +103,11 @@ impl<'a> Publishes<'a> {
         let mut encoding = Box::pin(encoding.map_ok(Some));
         match encoding.as_mut().now_or_never() {
             Some(encoding) => self.add_with(json, encoding),
-            None => self.held = Some(Held { json: json.to_owned(), encoding }),
+            None => {
+                // A task, because other rows wait for its turn, and a socket is not polled while its client is slow.
+                let task = tokio::spawn(encoding).map(|done| done.unwrap_or_else(|_| Err(Refusal::stopping())));
+                self.held = Some(Held { json: json.to_owned(), encoding: Box::pin(task) });
+            }
         }
     }
 

@@ -162,9 +162,10 @@ async fn check_rows(
     let mut count = 0;
     for piece in held.pieces().map(Some).chain([None]) {
         feed(parser, piece);
-        while let Some(mut row) = fitting.next_row(routing, parser).await {
+        while let Some(row) =
+            if fitting.has_checks() { fitting.next_row(routing, parser).await? } else { routing.next_row(parser) }
+        {
             expansion::check(parser, sent_bytes, owner)?;
-            fitting.rehearse(parser, &mut row).await?;
             match row {
                 Ok((partition, _)) => {
                     routing.check_writable(partition)?;
@@ -207,9 +208,10 @@ async fn pass_rows(
         };
         feed(parser, piece.as_deref());
         storing.follow(parser, body.sent_bytes()).await?;
-        while let Some(mut row) = fitting.next_row(routing, parser).await {
+        while let Some(row) =
+            if fitting.has_checks() { fitting.next_row(routing, parser).await? } else { routing.next_row(parser) }
+        {
             storing.follow(parser, body.sent_bytes()).await?;
-            fitting.rehearse(parser, &mut row).await?;
             storing.add(row).await?;
             consume_budget().await;
         }

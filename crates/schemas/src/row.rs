@@ -14,6 +14,9 @@ use crate::limits::DEPTH_MAX;
 use crate::misfit::Misfit;
 use crate::numbers::is_special_float;
 
+/// Room for so many members saves most rows a second allocation.
+const USUAL_MEMBERS: usize = 16;
+
 /// Protobuf's JSON takes both alphabets, with or without padding.
 static BASE64: [GeneralPurpose; 2] = [any_padding(&STANDARD), any_padding(&URL_SAFE)];
 
@@ -60,16 +63,20 @@ impl<'a> Cell<'a> {
         Ok(match json.as_bytes().first() {
             _ if depth > DEPTH_MAX => return Err(Misfit::too_deep()),
             Some(b'{') => {
-                let member = |(Text(name), raw): (Text<'a>, &'a RawValue)| {
-                    Ok(Member { name, cell: Self::of(raw.get(), depth + 1)? })
-                };
-                Self::Object(from_json::<RawMembers<'_>>(json)?.0.into_iter().map(member).collect::<Result<_, _>>()?)
+                let RawMembers(raw) = from_json(json)?;
+                let mut members = Vec::with_capacity(raw.len());
+                for (Text(name), raw) in raw {
+                    members.push(Member { name, cell: Self::of(raw.get(), depth + 1)? });
+                }
+                Self::Object(members)
             }
             Some(b'[') => {
                 let items = from_json::<Vec<&RawValue>>(json)?.into_iter();
                 Self::List(items.map(|raw| Self::of(raw.get(), depth + 1)).collect::<Result<_, _>>()?)
             }
-            Some(b'"') if !json.contains('\\') => Self::Text(Cow::Borrowed(&json[1..json.len() - 1])),
+            Some(b'"') if memchr::memchr(b'\\', json.as_bytes()).is_none() => {
+                Self::Text(Cow::Borrowed(&json[1..json.len() - 1]))
+            }
             Some(b'"') => Self::Text(Cow::Owned(from_json(json)?)),
             Some(b'n') => Self::Null,
             Some(first @ (b't' | b'f')) => Self::Flag(*first == b't'),
@@ -80,23 +87,27 @@ impl<'a> Cell<'a> {
     /// Turns the columns `a.b` and `a.c` into the object `a`. Names for which `is_field` holds keep their dots.
     pub(crate) fn nested(self, is_field: &dyn Fn(&str) -> bool) -> Result<Self, Misfit> {
         let Self::Object(members) = self else { return Ok(self) };
-        let is_path = |it: &Member<'_>| it.name.contains('.') && !is_field(&it.name);
+        let is_path = |it: &Member<'_>| it.name.bytes().any(|it| it == b'.') && !is_field(&it.name);
         if !members.iter().any(is_path) {
             return Ok(Self::Object(members));
         }
-        let (mut flat, mut groups) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        let (mut flat, mut groups) = (Vec::with_capacity(members.len()), BTreeMap::<_, Vec<_>>::new());
         for member in members {
-            match member.name.split_once('.').filter(|_| is_path(&member)) {
-                Some((_, rest)) if rest.matches('.').count() >= DEPTH_MAX => return Err(Misfit::too_deep()),
-                Some((first, rest)) => {
-                    let inner = Member { name: rest.to_owned().into(), cell: member.cell };
-                    groups.entry(first.to_owned()).or_default().push(inner);
-                }
-                None => flat.push(member),
+            let Some(dot) = member.name.bytes().position(|it| it == b'.').filter(|_| !is_field(&member.name)) else {
+                flat.push(member);
+                continue;
+            };
+            if member.name.bytes().filter(|it| *it == b'.').count() > DEPTH_MAX {
+                return Err(Misfit::too_deep());
             }
+            let (first, name): (Cow<'a, str>, _) = match member.name {
+                Cow::Borrowed(name) => (name[..dot].into(), name[dot + 1..].into()),
+                Cow::Owned(name) => (name[..dot].to_owned().into(), name[dot + 1..].to_owned().into()),
+            };
+            groups.entry(first).or_default().push(Member { name, cell: member.cell });
         }
         for (name, inner) in groups {
-            flat.push(Member { name: name.into(), cell: Self::Object(inner).nested(&|_| false)? });
+            flat.push(Member { name, cell: Self::Object(inner).nested(&|_| false)? });
         }
         Ok(Self::Object(flat))
     }
@@ -238,7 +249,7 @@ struct RawMembers<'a>(Vec<(Text<'a>, &'a RawValue)>);
 
 impl<'a> Deserialize<'a> for RawMembers<'a> {
     fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Self(Vec::new()))
+        from.deserialize_map(Self(Vec::with_capacity(USUAL_MEMBERS)))
     }
 }
 

@@ -16,6 +16,8 @@ use crate::refusal::{Code, Refusal};
 /// How old the latest version of an outside registry may be. A younger one would need a wait.
 const VERSION_AGE_MAX: Duration = Duration::from_secs(1);
 
+type RoutedRow = Result<(u32, Message), BadRow>;
+
 /// The schema of one request.
 pub(super) struct Fitting {
     intake: Option<Intake>,
@@ -75,32 +77,33 @@ impl Fitting {
         Parser::new(options).encoding(Some(encode))
     }
 
-    /// The parser's next row with its partition.
-    pub(super) async fn next_row(
-        &self,
-        routing: Routing<'_>,
-        parser: &mut Parser,
-    ) -> Option<Result<(u32, Message), BadRow>> {
-        match self.intake.as_ref().zip(self.encoder.as_ref()) {
-            Some((intake, encoder)) => intake.encoding(encoder, || routing.next_row(parser)).await,
-            None => routing.next_row(parser),
-        }
+    /// Whether the stream has checks. If not, [`Self::next_row`] would only cost time.
+    pub(super) fn has_checks(&self) -> bool {
+        self.intake.is_some()
     }
 
-    /// Makes the parser's last row a bad one if the stream would refuse it.
+    /// The parser's next row with its partition. It is a bad one if the stream would refuse it.
     ///
     /// # Errors
     /// When the registry does not answer.
-    pub(super) async fn rehearse(
+    pub(super) async fn next_row(
         &mut self,
+        routing: Routing<'_>,
         parser: &mut Parser,
-        row: &mut Result<(u32, Message), BadRow>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<RoutedRow>, Refusal> {
+        let mut row = match self.intake.as_ref().zip(self.encoder.as_ref()) {
+            Some((intake, encoder)) => intake.encoding(encoder, || routing.next_row(parser)).await,
+            None => routing.next_row(parser),
+        };
+        if let Some(row) = row.as_mut().filter(|row| self.rehearses || row.is_err()) {
+            self.rehearse(parser, row).await?;
+        }
+        Ok(row)
+    }
+
+    async fn rehearse(&mut self, parser: &mut Parser, row: &mut RoutedRow) -> Result<(), Refusal> {
         let Some(intake) = &mut self.intake else { return Ok(()) };
         let Ok((_, message)) = &*row else { return Box::pin(self.confirm_encoder()).await };
-        if !self.rehearses {
-            return Ok(());
-        }
         match Box::pin(intake.rehearse(message)).await {
             Ok(()) => {}
             Err(PublishError::Schema { reason }) => *row = Err(parser.refuse_last(reason)),

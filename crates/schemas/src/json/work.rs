@@ -23,14 +23,18 @@ pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
 /// Whether an object in this JSON has a name twice. Readers differ in the member that they take. A name that
 /// makes `serde_json` unwrap its object counts too.
 pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
-    let (mut colons, mut is_in_text, mut bytes) = (0, false, text.iter());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' if !is_in_text && is_private_name(&text[text.len() - bytes.len() - 1..]) => return true,
-            b'"' => is_in_text = !is_in_text,
-            b'\\' => _ = bytes.next(),
-            b':' if !is_in_text => colons += 1,
-            _ => {}
+    let (mut colons, mut rest) = (0, text);
+    while let Some(quote) = rest.iter().inspect(|it| colons += usize::from(**it == b':')).position(|it| *it == b'"') {
+        if is_private_name(&rest[quote..]) {
+            return true;
+        }
+        rest = &rest[quote + 1..];
+        while let Some(at) = memchr::memchr2(b'"', b'\\', rest) {
+            let is_end = rest[at] == b'"';
+            rest = rest.get(at + if is_end { 1 } else { 2 }..).unwrap_or_default();
+            if is_end {
+                break;
+            }
         }
     }
     colons != member_count(parsed)

@@ -49,7 +49,7 @@ impl Decoder {
         }
     }
 
-    /// Whether there is a value to decode. An empty one counts if it has a schema: it is a Protobuf message of defaults.
+    /// Whether there is a value to decode. An empty one with a schema counts: it is a Protobuf message of defaults.
     pub fn has_work(&self, value: Part<'_>, is_null: impl FnOnce() -> bool) -> bool {
         !value.bytes.is_empty() || (value.header.is_some() || self.plain.is_some()) && !is_null()
     }

@@ -118,7 +118,7 @@ impl Schema {
         }
     }
 
-    /// Gives a value without any byte some, because it would delete its key. Only Protobuf without an id has such values.
+    /// Gives bytes to an empty value, which would delete its key. Only Protobuf without an id has such values.
     pub(crate) fn fill_empty(&self, record: RecordType, value: &mut Vec<u8>) -> Result<(), Misfit> {
         match &self.language {
             Language::Protobuf(file) if value.is_empty() => file.write_a_default(record, value),

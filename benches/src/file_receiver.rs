@@ -132,6 +132,7 @@ service! {
     settle_in_queue(QueueSettleRequest) -> QueueAnswer;
     fetch_queue_progress(QueueProgressRequest) -> QueueAnswer;
     change_queue_partition(QueueChangeRequest) -> QueueAnswer;
+    ask_links(LinkWords) -> LinkWords;
 }
 
 fn not_served<T>() -> Result<Response<T>, Status> {

@@ -6,6 +6,7 @@ mod describe_cluster;
 mod elect_leader;
 mod explain_partition;
 mod group_lag;
+mod link_metrics;
 mod master_keys;
 mod measure;
 mod metrics;

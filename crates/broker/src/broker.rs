@@ -62,6 +62,8 @@ rooms! {
     queues: QueueCalls;
     /// The registry of schemas, and what doors need to encode and decode.
     schemas: SchemaCalls;
+    /// What links to other clusters ask of a broker.
+    links: LinkCalls;
     /// What only the Kafka listener asks of a broker.
     kafka: KafkaCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.

@@ -6,6 +6,7 @@ use thiserror::Error;
 
 mod administration;
 mod archive;
+mod links;
 mod not_agreed;
 mod producers;
 mod start;
@@ -15,6 +16,7 @@ pub use administration::{
     TrimError,
 };
 pub use archive::ArchiveCallError;
+pub use links::LinkError;
 pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};
 pub use start::StartError;

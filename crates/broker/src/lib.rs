@@ -8,7 +8,7 @@
 //! | room | job |
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
-//! | `peers`, `audience` | the ports to the other servers, and to subscribers that are not streams |
+//! | `peers`, `audience`, `link_service` | the ports to other servers, to subscribers that are not streams, and to links |
 //! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
 //! | `keepers`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
@@ -24,6 +24,8 @@
 //! | `kafka` | what only the Kafka listener asks for: addresses, and the way to its groups |
 //! | `follow` | carries out what was committed to the metadata log, and keeps the session with the controller |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
+//! | `inflows` | streams that the servers fill, and the one way of copied batches into them |
+//! | `links` | what links to other clusters need: agreed state, positions of groups, questions to other servers |
 //! | `archive` | uploads to an object store, backups, restores and imports |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
 //! | `inbox` | answers the other servers |
@@ -47,8 +49,11 @@ mod follow;
 mod group_state;
 mod histories;
 mod inbox;
+mod inflows;
 mod kafka;
 mod keepers;
+mod link_service;
+mod links;
 mod node;
 mod own_streams;
 mod peers;
@@ -84,7 +89,7 @@ pub use archive::{
 pub use archive_access::ArchiveConfig;
 pub use audience::{AckInbox, Announced, Audience, InboxAcks};
 pub use broker::{
-    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, OwnStreamCalls,
+    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, OwnStreamCalls,
     PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
 pub use cluster::{FrameInbox, PeerFrames};
@@ -92,10 +97,11 @@ pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
-    ElectLeaderError, ExplainError, LevelNotReached, MinimumAboveReplicas, MoveReplicasError, OpenProducerError,
-    PreferLeaderError, RemoveMemberError, StartError, TrimError,
+    ElectLeaderError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
+    OpenProducerError, PreferLeaderError, RemoveMemberError, StartError, TrimError,
 };
 pub use follow::TransferPace;
+pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_groups::cursors::{
     ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InTransaction, InvalidCursorName,
@@ -113,13 +119,15 @@ pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
-    Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange,
+    Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MergeTerms,
     MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
     ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
     ReadFailure, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics,
     StreamPolicy, SubscribeError, SubscriptionEnd, SyncRules, Writer, record_bytes, record_copy, record_memory_bytes,
     topic_config,
 };
+pub use link_service::LinkService;
+pub use links::{PositionKind, Positions, QueueFacts};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

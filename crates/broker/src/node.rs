@@ -12,7 +12,7 @@ use liftbridge_groups::cursors::PartitionExtent;
 use liftbridge_groups::members::{MEMBERS, Memberships};
 use liftbridge_keeper::SharedTables;
 use liftbridge_partition::RunState;
-use liftbridge_types::{GroupId, PartitionId, StreamId};
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, offsets_in_gaps};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -24,6 +24,7 @@ use crate::config::{GroupTimeouts, KeySource};
 use crate::group_state::{Coordinator, GroupReaders};
 use crate::histories::Histories;
 use crate::keepers::Keepers;
+use crate::link_service::LinkService;
 use crate::peers::calls::AskCommitted;
 use crate::queue_state::LedQueues;
 use crate::reports::CommittedRanges;
@@ -61,6 +62,8 @@ pub(crate) struct Node {
     pub(crate) group_readers: Arc<GroupReaders>,
     pub(crate) queues: LedQueues,
     pub(crate) schemas: crate::schema_state::SchemaState,
+    /// The links to other clusters, once they run.
+    pub(crate) links: OnceLock<Weak<dyn LinkService>>,
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
@@ -74,6 +77,11 @@ impl Node {
     pub(crate) async fn after(node: &Weak<Self>, pause: Duration) -> Option<Arc<Self>> {
         tokio::time::sleep(pause).await;
         node.upgrade().filter(|node| node.member.lifecycle.is_running())
+    }
+
+    /// How many of these offsets takeovers have skipped.
+    pub(crate) fn skipped(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
+        offsets_in_gaps(self.member.metadata.state().links().gaps(stream, partition), offsets)
     }
 
     /// Shows the memory for members of groups to operators.

@@ -103,12 +103,14 @@ pub struct GroupLag {
     pub end: Offset,
     /// For how long this server has known of the oldest message that waits. The message is at least so old.
     pub behind_for: Duration,
+    /// The offsets behind the position that takeovers have skipped.
+    pub skipped: u64,
 }
 
 impl GroupLag {
     /// The number of messages that wait for the group.
     pub fn messages(&self) -> u64 {
-        self.end.since(self.position.unwrap_or_default().max(self.start))
+        self.end.since(self.position.unwrap_or_default().max(self.start)).saturating_sub(self.skipped)
     }
 
     /// `kafka` or `liftbridge`.

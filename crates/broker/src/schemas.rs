@@ -74,7 +74,7 @@ impl<'a> SchemaCalls<'a> {
         done.unwrap_or_else(|_| Err(Code::BadSchema.because("the schema cannot be processed: see the server's log")))
     }
 
-    fn check_internal(self) -> Result<(), RegistryError> {
+    pub(crate) fn check_internal(self) -> Result<(), RegistryError> {
         match &self.config().source {
             RegistrySource::Internal if self.broker.is_servers_stream(SCHEMAS.name) => {
                 self.broker.check_level(SCHEMAS_LEVEL).map_err(|error| Code::Unavailable.because(error))

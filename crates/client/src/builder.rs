@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_types::Compression;
 
 use crate::client::Client;
-use crate::cluster::{Address, Connections, Reach, TlsOptions};
+use crate::cluster::{Address, Connections, LinksClient, Reach, TlsOptions};
 use crate::credentials::{Credentials, Headers, InvalidCredentials, client_id_header};
 use crate::error::ConnectError;
 use crate::limits::Limits;
@@ -155,6 +155,20 @@ impl ClientBuilder {
     /// When no address answers that is safe for credentials, or an address or TLS setting is invalid.
     pub async fn connect_for_login(self) -> Result<Client, ConnectError> {
         self.connect_for(true).await
+    }
+
+    /// For the servers of a cluster: a connection of its own to the first address, with the window that a long way
+    /// needs. It is made by the first call.
+    ///
+    /// # Errors
+    /// When the address or a TLS setting is invalid.
+    #[doc(hidden)]
+    pub fn for_link(self, window_bytes: u32) -> Result<LinksClient, ConnectError> {
+        let address = Address::parse(self.addresses.first().ok_or(ConnectError::NoAddresses)?)?;
+        let safe = if self.tls.is_some() || self.allows_plaintext { Reach::All } else { Reach::ThisMachine };
+        let mut connections = Connections::new(self.tls.as_ref(), self.headers, safe, &self.limits)?;
+        connections.stream_window_bytes = window_bytes;
+        connections.to(&address).map_err(|last| ConnectError::Unreachable { tried: 1, last })
     }
 
     async fn connect_for(self, is_for_login: bool) -> Result<Client, ConnectError> {

@@ -17,6 +17,7 @@ use liftbridge_types::{Offset, PartitionId, Timestamp};
 
 pub(crate) use address::Address;
 pub(crate) use batch_support::BatchSupport;
+pub use connections::LinksClient;
 pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
     OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, TransactionsClient,

@@ -82,7 +82,7 @@ pub(crate) fn client_id_header(id: &str) -> Result<AsciiMetadataValue, InvalidCr
 
 /// The headers of every call.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Headers {
+pub struct Headers {
     pub(crate) authorization: Option<Credentials>,
     pub(crate) client_id: Option<AsciiMetadataValue>,
 }

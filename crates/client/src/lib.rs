@@ -58,6 +58,7 @@ mod groups;
 mod idempotence;
 mod kafka_groups;
 mod limits;
+mod links;
 mod master_keys;
 mod operations;
 mod produce;
@@ -87,6 +88,8 @@ pub use admin::{
 };
 pub use builder::ClientBuilder;
 pub use client::Client;
+#[doc(hidden)]
+pub use cluster::LinksClient;
 pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, StreamInfo, TlsOptions};
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use credentials::{Credentials, InvalidCredentials};
@@ -111,6 +114,10 @@ pub use liftbridge_types::{
     SchemaSettings, SchemaType, Sequence, SettingOverrides, StreamCompression, StreamSetting, SubjectVersion,
     SyncPolicy, Timestamp, group_of_cursor,
 };
+pub use liftbridge_types::{LinkedStream, Origin};
+#[doc(hidden)]
+pub use links::status_from_wire;
+pub use links::{LinkChange, LinkChanged, LinkOptions, LinkRules, LinkTarget, Links};
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
     DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls, ShownSetting,

@@ -26,7 +26,9 @@ use thiserror::Error;
 
 pub use builder::BatchBuilder;
 pub(crate) use builder::Standing;
-pub use encoded::{Content, EncodedBatch, EncodedBatchError, EncodedBatchRules, KafkaRules};
+pub use encoded::{
+    Content, EncodedBatch, EncodedBatchError, EncodedBatchRules, KafkaRules, MergeWriter, merged_offset,
+};
 pub(crate) use header::MAGIC;
 pub use header::{
     BATCH_BYTES_MAX, BatchHeader, FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, ProducerStamp,

@@ -19,7 +19,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_types::{Header, Offset, TIME_TO_LIVE_HEADER, Timestamp, time_to_live};
+use liftbridge_types::{Header, ORIGIN_HEADER, Offset, TIME_TO_LIVE_HEADER, Timestamp, time_to_live};
 use thiserror::Error;
 
 use crate::codec::{CodecError, Cursor, put_varint, put_varints, varint_bytes, zigzag};
@@ -95,6 +95,7 @@ impl Record {
 }
 
 fn is_remains<'a>(value: &[u8], headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> bool {
+    let headers = headers.filter(|(name, _)| *name != ORIGIN_HEADER.as_bytes());
     value.is_empty() && headers.eq([(TIME_TO_LIVE_HEADER.as_bytes(), REMAINS_TIME_TO_LIVE)])
 }
 
@@ -234,9 +235,12 @@ impl<'a> RecordParts<'a> {
 
     /// Appends the remains of an expired record: its key at its offset, marked as expired.
     pub(crate) fn encode_remains_into(self, target: &mut Vec<u8>) {
-        let headers = [Header { name: TIME_TO_LIVE_HEADER.into(), value: Bytes::from_static(REMAINS_TIME_TO_LIVE) }];
+        let mut headers = vec![Header { name: TIME_TO_LIVE_HEADER.into(), value: REMAINS_TIME_TO_LIVE.into() }];
+        // The origin decides conflicts with records that are merged later.
+        let origin = self.headers().find(|(name, _)| *name == ORIGIN_HEADER.as_bytes());
+        headers.extend(origin.map(|(_, it)| Header { name: ORIGIN_HEADER.into(), value: Bytes::copy_from_slice(it) }));
         encode_record(target, usize::MAX, self.offset_delta, self.time_delta, self.key, b"", &headers)
-            .expect("it has one header, and may be as long as it is");
+            .expect("it has two headers at most, and may be as long as it is");
     }
 
     /// See [`Record::is_remains`].

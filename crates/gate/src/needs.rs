@@ -228,6 +228,25 @@ fn of_cursor<'a>(own: Need<'a>, name: &'a CursorName, by_file: bool) -> impl Ite
     needs.into_iter().flatten()
 }
 
+/// An operator's change of links, or the request of another cluster to make a stream its mirror.
+#[derive(Clone, Debug)]
+pub struct ChangeLinks {
+    /// The stream that is demoted. `None` for an operator's change.
+    pub demoted: Option<String>,
+    /// What it asks for. It has no secret: those are in files.
+    pub details: String,
+}
+
+impl Governed for ChangeLinks {
+    fn need(&self) -> Need<'_> {
+        self.demoted.as_ref().map_or(Need::on_cluster(Action::ManageArchive), |it| Need::on(Action::AlterStream, it))
+    }
+
+    fn call(&self) -> &'static str {
+        if self.demoted.is_some() { "Demote" } else { "ChangeLink" }
+    }
+}
+
 /// A request that changes a stream or the cluster.
 pub trait Change: Governed {
     /// What the request asks for besides its resource, for the audit log.
@@ -283,6 +302,7 @@ changes! {
     ReleaseNames: |it| shortened(&format!("{it:?}")).to_owned();
     FinalizeUpgrade: |_it| "finalize upgrade".to_owned();
     ChangeArchive: |it| shortened(&format!("{it:?}")).to_owned();
+    ChangeLinks: |it| shortened(&it.details).to_owned();
     Restore: |it| shortened(&format!("{it:?}")).to_owned();
     BeginImport: |it| format!("import stream={} {}", it.stream.name, it.stream.details());
     // It has the name of a key at most.

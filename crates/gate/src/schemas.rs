@@ -37,7 +37,7 @@ impl Governed for ChangeSchemas {
             SchemaChange::Configure { subject, .. } | SchemaChange::SetMode { subject, .. } => {
                 to_manage(subject.as_deref())
             }
-            SchemaChange::Restore(_) => to_manage(None),
+            SchemaChange::Restore(_) | SchemaChange::SkipIds => to_manage(None),
         }
     }
 
@@ -46,7 +46,7 @@ impl Governed for ChangeSchemas {
             SchemaChange::Register(_) => "RegisterSchema",
             SchemaChange::Delete { .. } => "DeleteSchemas",
             SchemaChange::Configure { .. } | SchemaChange::SetMode { .. } => "ConfigureSubject",
-            SchemaChange::Restore(_) => "RestoreSchemas",
+            SchemaChange::Restore(_) | SchemaChange::SkipIds => "RestoreSchemas",
         }
     }
 
@@ -82,6 +82,7 @@ impl Change for ChangeSchemas {
                 (subject.as_ref(), format!("mode={}", mode.map_or("default", Mode::name)))
             }
             SchemaChange::Restore(registry) => (None, format!("schemas={}", registry.schema_count())),
+            SchemaChange::SkipIds => (None, "skip ids".to_owned()),
         };
         format!("subject={:.255} {what}", subject.map_or("*", String::as_str))
     }

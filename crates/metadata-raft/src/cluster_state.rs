@@ -9,11 +9,11 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, SCHEMAS_LEVEL};
+use crate::command::{Command, LINKS_LEVEL};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Producers, Queues, Streams};
+use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Links, Nodes, Producers, Queues, Streams};
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
@@ -23,7 +23,8 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Nodes, Produc
 /// Level 8 allows maintenance and stops in steps. Level 9 allows an archive, restores and imports.
 /// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
 /// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
-pub const FEATURE_LEVEL: u32 = SCHEMAS_LEVEL;
+/// Level 14 adds schemas. Level 15 adds links to other clusters.
+pub const FEATURE_LEVEL: u32 = LINKS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -58,6 +59,7 @@ pub struct ClusterState {
     pub(crate) producers: Arc<Producers>,
     pub(crate) archive: ArchiveState,
     pub(crate) queues: Queues,
+    pub(crate) links: Links,
 }
 
 impl ClusterState {
@@ -76,6 +78,7 @@ impl ClusterState {
             producers: Arc::default(),
             archive: ArchiveState::default(),
             queues: Queues::default(),
+            links: Links::default(),
         }
     }
 
@@ -143,6 +146,11 @@ impl ClusterState {
         &self.queues
     }
 
+    /// The links to other clusters.
+    pub fn links(&self) -> &Links {
+        &self.links
+    }
+
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
     pub(crate) fn digest(&mut self, index: LogIndex, bytes: &[u8]) {
         self.digest = self.digest.map(|digest| digest.then(index, bytes));
@@ -202,6 +210,7 @@ impl ClusterState {
                 Ok(moves.into_iter().filter_map(|one| self.move_leader(index, one).ok()).flatten().collect())
             }
             Command::Archive(command) => self.change_archive(index, command),
+            Command::Link(command) => self.change_links(index, *command),
             Command::PutQueue(queue) => self.put_queue(index, *queue).map(|()| Vec::new()),
             Command::RemoveQueue(id) => {
                 self.queues.remove(id);

@@ -7,6 +7,7 @@
 mod archive;
 mod command;
 mod kafka;
+pub(crate) mod links;
 mod membership;
 mod overrides;
 mod producers;

@@ -6,6 +6,7 @@
 mod archive;
 mod groups;
 mod kafka;
+mod links;
 mod operations;
 mod producers;
 mod replicas;
@@ -29,6 +30,7 @@ pub use archive::{
 };
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
+pub use links::{ChangeLinked, LINKS_LEVEL, LinkCommand};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
@@ -136,6 +138,8 @@ pub enum Command {
     PutQueue(Box<Queue>),
     /// Delete the queue with this id, if it exists.
     RemoveQueue(u64),
+    /// Change a link, or a linked stream.
+    Link(Box<LinkCommand>),
 }
 
 impl Command {
@@ -144,6 +148,8 @@ impl Command {
         match self {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
+            Self::Link(_) => LINKS_LEVEL,
+            Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
             Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
             Self::CreateStream(CreateStream { overrides, .. })
             | Self::AlterStream(AlterStream { changes: overrides, .. })

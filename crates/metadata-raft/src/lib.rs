@@ -51,15 +51,16 @@ pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWri
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
 pub use cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL};
 pub use codec::DecodeError;
+pub use codec::links::{decode_settings, encode_settings};
 pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, CONSUMER_GROUPS_LEVEL, ChangeInSync,
-    ChosenNames, Command, CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean, FinalizeUpgrade,
-    GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, Member, MoveLeader,
-    OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
-    PartitionName, PauseStream, PreferLeader, QUEUES_LEVEL, QUEUES_MAX, RegisterBroker, ReleaseProducerNames,
-    RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly,
-    SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean,
+    FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup,
+    LinkCommand, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX,
+    PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader, QUEUES_LEVEL, QUEUES_MAX,
+    RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ResumeStream, SCHEMAS_LEVEL,
+    SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -78,7 +79,7 @@ pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, Standing};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
-    ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, NamedProducer, Node, Nodes, Partition,
-    PartitionArchive, Producers, Queue, QueuedStream, Queues, ReassignedPartition, RoundAnswer, Stream, Streams,
-    Uploader,
+    ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, LinkEntry, Linked, LinkedPartition, Links,
+    NamedProducer, Node, Nodes, Partition, PartitionArchive, Producers, Queue, QueuedStream, Queues,
+    ReassignedPartition, RoundAnswer, Stream, Streams, Uploader,
 };

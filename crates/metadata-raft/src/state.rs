@@ -5,6 +5,7 @@ mod activity;
 mod archive;
 mod brokers;
 mod groups;
+mod links;
 mod nodes;
 mod partitions;
 mod producers;
@@ -16,6 +17,7 @@ pub use activity::{Activity, ActivityBacklog, ActivityEvent, BrokerChange, Reass
 pub use archive::{ArchiveLocation, ArchiveState, PartitionArchive, RoundAnswer, Uploader};
 pub use brokers::{Broker, Brokers};
 pub use groups::{CoordinatorReports, Group, GroupMember, Groups};
+pub use links::{LinkEntry, Linked, LinkedPartition, Links};
 pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Partition};
 pub use producers::{NamedProducer, Producers};

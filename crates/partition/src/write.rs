@@ -23,7 +23,9 @@ pub(crate) use batch_wait::BatchWait;
 pub(crate) use commit_times::CommitTimes;
 pub(crate) use pending_replies::PendingReplies;
 pub(crate) use perform::{Buffers, Cycle};
-pub use policy::{BatchRefusal, CheckedBatch, KafkaRefusal, RefusedMessage, StreamPolicy, Writer, topic_config};
+pub use policy::{
+    BatchRefusal, CheckedBatch, KafkaRefusal, MergeTerms, RefusedMessage, StreamPolicy, Writer, topic_config,
+};
 pub(crate) use proposal::{Proposal, Terms};
 pub use publish_batch::{BatchOrder, PublishBatch};
 pub use publish_reply::{PublishOutcome, PublishReply, Refusals};

@@ -48,6 +48,7 @@ macro_rules! rpcs {
             Settle settle_in_queue: liftbridge_queues::SettleTickets;
             QueueProgress fetch_queue_progress: liftbridge_queues::AskProgress;
             ChangeQueuePartition change_queue_partition: liftbridge_queues::ChangePartition;
+            Links ask_links: liftbridge_broker::calls::AskLinks;
         }
     };
 }
@@ -289,6 +290,15 @@ impl WireCall for AskGroupStreams {
 
     fn of_older_server() -> Option<Self::Answer> {
         Some(Vec::new())
+    }
+}
+
+impl WireCall for liftbridge_broker::calls::AskLinks {
+    wire! { LinkWords -> LinkWords;
+        |Self(question)| v1::LinkWords { message: Some(question) };
+        |message| v1::LinkWords { message };
+        |_, wire| Ok(Self(wire.message.unwrap_or_default()));
+        |wire| Ok(wire.message);
     }
 }
 

@@ -111,6 +111,8 @@ pub enum Change {
     },
     /// Adds the schemas that an earlier registry had.
     Restore(Arc<Registry>),
+    /// Skips the ids that the source of a mirrored registry may have given out last.
+    SkipIds,
 }
 
 /// What a change has done.
@@ -208,6 +210,7 @@ impl Registry {
             Change::Configure { subject, config } => self.configure(subject, *config),
             Change::SetMode { subject, mode, is_forced } => self.set_mode(subject, *mode, *is_forced),
             Change::Restore(old) => self.restore(old),
+            Change::SkipIds => Ok(self.skip_ids()),
         }?;
         match &self.damage {
             Some(damage) if !decision.records.is_empty() => Err(Code::NotPermitted.because(damage)),
@@ -244,7 +247,7 @@ impl Change {
             Self::Register(registration) => Some(&registration.subject),
             Self::Delete { subject, .. } => Some(subject),
             Self::Configure { subject, .. } | Self::SetMode { subject, .. } => subject.as_deref(),
-            Self::Restore(_) => None,
+            Self::Restore(_) | Self::SkipIds => None,
         }
     }
 }

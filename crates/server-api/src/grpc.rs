@@ -1,8 +1,8 @@
 //! The Liftbridge API over gRPC, and the service for administrators.
 //!
 //! This module implements the calls of the services `proto.API`, and `Admin`, `Batches`, `Producers`, `Transactions`,
-//! `Queues`, `Schemas`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the broker and
-//! writes the answer.
+//! `Queues`, `Schemas`, `Links`, `Access` and `Auth` of `liftbridge.v1`. It checks each request, passes it to the
+//! broker and writes the answer.
 
 mod access;
 mod admin;
@@ -21,6 +21,7 @@ mod field_count;
 mod flatbuffers;
 mod groups;
 mod kafka_groups;
+mod links;
 mod metadata;
 mod observed;
 mod operations;

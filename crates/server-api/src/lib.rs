@@ -8,5 +8,6 @@ mod metrics;
 mod server;
 
 pub use grpc::activity_event;
+pub use liftbridge_links::LinksConfig;
 pub use metrics::describe_metrics;
 pub use server::{Server, ServerConfig};

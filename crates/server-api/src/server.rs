@@ -8,6 +8,7 @@ use std::time::Duration;
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::{Door, Gate};
+use liftbridge_links::{Links, LinksConfig};
 use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, LocalSocket, Protocol, Tls};
 
 use crate::grpc::{ApiService, GrpcServer};
@@ -23,6 +24,8 @@ pub struct ServerConfig {
     pub connections_max: usize,
     /// How many bytes the key, value and headers of one message may have together.
     pub message_bytes_max: usize,
+    /// The links to other clusters. They run for as long as the API is served.
+    pub links: LinksConfig,
     /// What operators can learn about the process.
     pub inspector: Arc<Inspector>,
     /// What every request passes. It must be attached to the broker before [`Server::serve`].
@@ -78,7 +81,11 @@ impl Server {
             Some(grpc) => grpc,
             None => {
                 let (gate, inspector) = (self.config.gate.clone(), Arc::clone(&self.config.inspector));
-                let service = ApiService::new(broker.clone(), gate, inspector, self.lifetime.clone());
+                let links = Links::new(broker.clone(), self.config.links.clone());
+                self.lifetime
+                    .tasks
+                    .spawn(self.lifetime.stopping.clone().run_until_cancelled_owned(Arc::clone(&links).run()));
+                let service = ApiService::new(broker.clone(), links, gate, inspector, self.lifetime.clone());
                 GrpcServer::new(service, self.config.message_bytes_max).await
             }
         };

@@ -37,6 +37,7 @@ use liftbridge_broker::{CursorsConfig, GroupTimeouts, ProducerLimits, ScrubConfi
 use liftbridge_http::{ConsoleConfig, HttpApiConfig, HttpTls, InvalidOrigin};
 use liftbridge_listener::{ClientAuthorities, TlsFiles};
 use liftbridge_nats::AttachmentConfig;
+use liftbridge_server_api::LinksConfig;
 use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
 use thiserror::Error;
 
@@ -123,6 +124,7 @@ pub(crate) struct Config {
     /// `None` = there is no listener for Kafka's clients.
     pub(crate) kafka: Option<Kafka>,
     pub(crate) schemas: Schemas,
+    pub(crate) links: LinksConfig,
     /// Warnings for the operator, which are printed once logging has started.
     pub(crate) warnings: Vec<String>,
 }
@@ -260,6 +262,7 @@ impl Config {
             namespace,
             clustering,
             embedded_nats: EmbeddedNats::new(&settings)?,
+            links: links(&settings, message_bytes_max),
             schemas: Schemas::new(&settings, &mut warnings)?,
             warnings,
         }
@@ -398,6 +401,11 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
         local_retention_bytes: positive(settings.number("storage.tiered.local.retention.bytes")),
         ..built_in
     }
+}
+
+fn links(settings: &Settings, message_bytes_max: usize) -> LinksConfig {
+    let bytes_max = size(settings, "limits.links.bytes") as u64;
+    LinksConfig { directory: settings.path("links.directory"), bytes_max, message_bytes_max }
 }
 
 fn producers(settings: &Settings) -> ProducerLimits {

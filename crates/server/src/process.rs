@@ -275,6 +275,7 @@ async fn bind_grpc_and_http(
         tls: tls.clone(),
         connections_max: shares.api,
         message_bytes_max: config.message_bytes_max,
+        links: config.links.clone(),
         inspector: Arc::clone(&inspector),
         gate: gate.clone(),
         local_socket: Some(config.data_directory.join(LOCAL_SOCKET)),

@@ -11,6 +11,7 @@ mod damage;
 mod duration_text;
 mod go_duration;
 mod host_port;
+mod links;
 mod message;
 mod message_id;
 mod name_pattern;
@@ -45,6 +46,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
+pub use links::{LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
 pub use message::{
     ATOMIC_BYTES_MAX, ATOMIC_MESSAGES_MAX, HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message, REPLY_HEADER,
     SUBJECT_HEADER,

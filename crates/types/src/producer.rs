@@ -41,6 +41,16 @@ impl ProducerId {
         Self(number % (1 << 62))
     }
 
+    /// The id in a stored batch. Unlike [`Self::new`], it takes those of merges, which no client can name.
+    pub const fn stored(number: u64) -> Self {
+        Self(number)
+    }
+
+    /// Whether its messages were merged from another cluster. Such an id has the highest bit.
+    pub const fn is_merge(self) -> bool {
+        self.0 > i64::MAX.unsigned_abs()
+    }
+
     /// The number itself.
     pub const fn get(self) -> u64 {
         self.0

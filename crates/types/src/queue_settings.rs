@@ -35,6 +35,8 @@ pub struct QueueSettings {
     pub dead_letter_body: bool,
     /// `reports`: whether ordinary subscribers report their failures to the queue. Then it has no members.
     pub reports: bool,
+    /// `origin`: whether it leaves out the messages that were merged from other clusters.
+    pub is_local: bool,
 }
 
 /// Where a queue begins in a stream.
@@ -85,6 +87,7 @@ impl Default for QueueSettings {
             dead_letter: None,
             dead_letter_body: true,
             reports: false,
+            is_local: false,
         }
     }
 }
@@ -145,6 +148,8 @@ impl QueueSettings {
             }
             "dead-letter-body" => self.dead_letter_body = switch()?,
             "reports" => self.reports = switch()?,
+            "origin" if text == "local" || text == "any" => self.is_local = text == "local",
+            "origin" => return Err(takes("`local` or `any`")),
             _ => return Err(InvalidQueueSetting::Unknown { name: shown(name) }),
         }
         Ok(())
@@ -152,7 +157,7 @@ impl QueueSettings {
 
     /// Each setting with the text that [`Self::set`] takes for it.
     pub fn texts(&self) -> Vec<(&'static str, String)> {
-        vec![
+        [
             ("lock", duration_text(self.lock)),
             ("tries", self.tries.to_string()),
             ("retry", Vec::from_iter(self.retry.iter().copied().map(duration_text)).join(",")),
@@ -163,6 +168,9 @@ impl QueueSettings {
             ("dead-letter-body", self.dead_letter_body.to_string()),
             ("reports", self.reports.to_string()),
         ]
+        .into_iter()
+        .chain(self.is_local.then(|| ("origin", "local".to_owned())))
+        .collect()
     }
 }
 

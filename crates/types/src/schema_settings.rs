@@ -122,6 +122,17 @@ impl PartNames {
 }
 
 impl SchemaSettings {
+    /// Lets a renamed stream keep its subjects. Under the new name the registry has none, so every publish would fail.
+    pub fn keep_subjects(configs: &mut TopicConfigs, old_name: &str) {
+        let Self { value, key, .. } = Self::of(configs);
+        for (config, part) in [(Self::SUBJECT, value), (Self::KEY_SUBJECT, key)] {
+            let subject = part.subject.replace('%', old_name);
+            if part.check != SchemaCheck::Off && Self::check_config(config, &subject).is_ok() {
+                configs.set(config, &subject);
+            }
+        }
+    }
+
     /// The config with the [`SchemaCheck`] of values.
     pub const CHECK: &str = "liftbridge.schema.check";
     /// The config with their subject.

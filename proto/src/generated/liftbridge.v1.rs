@@ -4637,7 +4637,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4742,6 +4742,13 @@ pub mod metadata_command {
         /// The id of the queue.
         #[prost(uint64, tag = "44")]
         RemoveQueue(u64),
+        /// From feature level 15 on.
+        #[prost(message, tag = "45")]
+        PutLink(super::LinkEntryState),
+        #[prost(message, tag = "46")]
+        CreateLinked(super::CreateLinkedCommand),
+        #[prost(message, tag = "47")]
+        ChangeLinked(super::ChangeLinkedCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5250,6 +5257,11 @@ pub struct MetadataState {
     /// By name.
     #[prost(message, repeated, tag = "14")]
     pub queues: ::prost::alloc::vec::Vec<QueueState>,
+    /// Both by name.
+    #[prost(message, repeated, tag = "15")]
+    pub links: ::prost::alloc::vec::Vec<LinkEntryState>,
+    #[prost(message, repeated, tag = "16")]
+    pub linked_streams: ::prost::alloc::vec::Vec<LinkedStreamState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5877,6 +5889,50 @@ pub struct QueuedStreamState {
     #[prost(uint64, repeated, tag = "4")]
     pub starts: ::prost::alloc::vec::Vec<u64>,
 }
+/// What is known of a link, a linked stream or one of its partitions. `links.proto` has the values. In a command,
+/// `version` is that of the entry that it replaces, or 0 for a new one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkEntryState {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// Only for a link or a stream.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Only for a partition. The gaps are pairs of a start and an end.
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    #[prost(uint64, repeated, tag = "5")]
+    pub gaps: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkedStreamState {
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<LinkEntryState>,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<LinkEntryState>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateLinkedCommand {
+    #[prost(message, optional, tag = "1")]
+    pub stream: ::core::option::Option<CreateStreamCommand>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeLinkedCommand {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+    #[prost(message, optional, tag = "3")]
+    pub entry: ::core::option::Option<LinkEntryState>,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<LinkEntryState>,
+    #[prost(message, optional, tag = "5")]
+    pub changes: ::core::option::Option<StreamOverrides>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftMessage {
     /// The kinds are listed in the codec of `metadata-raft`.
@@ -6214,6 +6270,9 @@ pub struct ReportedLag {
     /// The group has no position in this partition. Then `position` is 0.
     #[prost(bool, tag = "9")]
     pub uncommitted: bool,
+    /// The offsets behind the position that takeovers have skipped.
+    #[prost(uint64, tag = "10")]
+    pub skipped: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommittedRequest {
@@ -10738,6 +10797,12 @@ pub struct QueueOriginal {
     #[prost(int64, tag = "2")]
     pub time: i64,
 }
+/// An encoded `LinkQuestion` or `LinkAnswer`. Absent: the server runs no links yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkWords {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub message: ::core::option::Option<::prost::bytes::Bytes>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ForwardedAckPolicy {
@@ -11941,6 +12006,28 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
             self.inner.unary(req, path, codec).await
         }
+        /// From feature level 15 on.
+        pub async fn ask_links(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LinkWords>,
+        ) -> std::result::Result<tonic::Response<super::LinkWords>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskLinks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -12151,6 +12238,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::QueueChangeRequest>,
         ) -> std::result::Result<tonic::Response<super::QueueAnswer>, tonic::Status>;
+        /// From feature level 15 on.
+        async fn ask_links(
+            &self,
+            request: tonic::Request<super::LinkWords>,
+        ) -> std::result::Result<tonic::Response<super::LinkWords>, tonic::Status>;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -13445,6 +13537,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeQueuePartitionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/AskLinks" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskLinksSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::LinkWords>
+                    for AskLinksSvc<T> {
+                        type Response = super::LinkWords;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkWords>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::ask_links(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -17023,6 +17158,1377 @@ pub mod schemas_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "liftbridge.v1.Schemas";
     impl<T> tonic::server::NamedService for SchemasServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeLinkRequest {
+    /// The name of a link. For the changes from `takeover` on, a pattern of streams.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Only say what would happen. For `takeover` and `reset`.
+    #[prost(bool, tag = "2")]
+    pub is_trial: bool,
+    #[prost(
+        oneof = "change_link_request::Change",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+    )]
+    pub change: ::core::option::Option<change_link_request::Change>,
+}
+/// Nested message and enum types in `ChangeLinkRequest`.
+pub mod change_link_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "3")]
+        Add(super::LinkAddress),
+        /// A pattern of the link, or empty for the whole link.
+        #[prost(string, tag = "4")]
+        Remove(::prost::alloc::string::String),
+        #[prost(message, tag = "5")]
+        Mirror(super::LinkPattern),
+        #[prost(message, tag = "6")]
+        Merge(super::LinkPattern),
+        #[prost(message, tag = "7")]
+        Takeover(super::TakeoverTerms),
+        #[prost(uint64, tag = "8")]
+        SwitchWithinMs(u64),
+        #[prost(bool, tag = "9")]
+        Rejoin(bool),
+        #[prost(bool, tag = "10")]
+        Accept(bool),
+        #[prost(bool, tag = "11")]
+        Reset(bool),
+        /// Whether the strays are published, or only listed.
+        #[prost(bool, tag = "12")]
+        Strays(bool),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeoverTerms {
+    #[prost(uint64, optional, tag = "1")]
+    pub skip_offsets: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeLinkResponse {
+    /// For people.
+    #[prost(string, repeated, tag = "1")]
+    pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The streams that were changed.
+    #[prost(string, repeated, tag = "2")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// How to reach another cluster.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkAddress {
+    #[prost(string, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Addresses that replace the advertised ones, by the id of the server.
+    #[prost(map = "string, string", tag = "2")]
+    pub routes: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "3")]
+    pub is_plaintext: bool,
+    /// For each server; 0 = no limit.
+    #[prost(uint64, tag = "4")]
+    pub bytes_per_second: u64,
+}
+/// Which streams a link copies, and how.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkPattern {
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    /// The name here, with `%` for the name there. Empty = the same.
+    #[prost(string, tag = "2")]
+    pub rename: ::prost::alloc::string::String,
+    /// Patterns of groups, cursors and queues. None = all.
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Settings that do not follow the source.
+    #[prost(string, repeated, tag = "4")]
+    pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "5")]
+    pub stops_at_gap: bool,
+    #[prost(bool, tag = "6")]
+    pub is_unencrypted: bool,
+    #[prost(bool, tag = "7")]
+    pub ignores_schemas: bool,
+    /// `all`, `latest` or `report`. Empty = the default.
+    #[prost(string, tag = "8")]
+    pub conflicts: ::prost::alloc::string::String,
+    /// 0 = three, or one on each server of a smaller cluster.
+    #[prost(uint32, tag = "9")]
+    pub replicas: u32,
+    /// When the pattern was added. The server sets it.
+    #[prost(int64, tag = "10")]
+    pub since: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkStatusRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkStatusResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<LinkedStreamStatus>,
+}
+/// One stream of one link. Without a stream it is about the link itself.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkedStreamStatus {
+    #[prost(string, tag = "1")]
+    pub link: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(int64, tag = "5")]
+    pub since: i64,
+    /// The cause of the state, and the remedy.
+    #[prost(string, tag = "6")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub lag_messages: u64,
+    #[prost(uint64, tag = "8")]
+    pub lag_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub worst_lag_ms: u64,
+    #[prost(uint64, tag = "10")]
+    pub bytes_per_second: u64,
+    #[prost(uint64, tag = "11")]
+    pub copied_bytes: u64,
+    #[prost(uint64, tag = "12")]
+    pub missed_offsets: u64,
+    #[prost(uint64, tag = "13")]
+    pub conflicts: u64,
+    #[prost(uint64, tag = "14")]
+    pub restarts: u64,
+    #[prost(bool, tag = "15")]
+    pub is_degraded: bool,
+    #[prost(string, repeated, tag = "16")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkRulesRequest {
+    #[prost(string, tag = "1")]
+    pub link: ::prost::alloc::string::String,
+}
+/// What the source has for the linked streams and groups.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkRulesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<Policy>,
+    #[prost(message, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<Role>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSourceRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The version of the last answer to the same request, or 0.
+    #[prost(uint64, tag = "2")]
+    pub known_version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceDescription {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// If it is the known one, the answer has no streams.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Its setting `schemas.registry`.
+    #[prost(string, tag = "3")]
+    pub schema_registry: ::prost::alloc::string::String,
+    /// Those that the caller may read.
+    #[prost(message, repeated, tag = "4")]
+    pub streams: ::prost::alloc::vec::Vec<SourceStream>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceStream {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub identity: i64,
+    #[prost(string, tag = "3")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "4")]
+    pub partitions: u32,
+    /// The applied settings, as an encoded `StreamOverrides`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub settings: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "6")]
+    pub generation: u64,
+    /// The cluster that it mirrors, if it is a mirror.
+    #[prost(string, tag = "7")]
+    pub source_cluster: ::prost::alloc::string::String,
+    /// Its rule for conflicts, if it has a merge.
+    #[prost(string, tag = "8")]
+    pub conflicts: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "9")]
+    pub gaps: ::prost::alloc::vec::Vec<PartitionSpan>,
+    /// See `StoredStream`.
+    #[prost(string, repeated, tag = "10")]
+    pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The offsets from `start` to just before `end`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionSpan {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyRequest {
+    /// In the first request: the cluster that the caller expects, and whether uncompressed batches travel with zstd.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub compresses: bool,
+    /// The source may send bytes of batches until their sum for the call reaches this.
+    #[prost(uint64, tag = "3")]
+    pub credit: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub wants: ::prost::alloc::vec::Vec<CopyWant>,
+    /// Slots of which the caller wants nothing more.
+    #[prost(uint64, repeated, tag = "5")]
+    pub stops: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyWant {
+    /// The caller's number for it. None is used twice in a call.
+    #[prost(uint64, tag = "1")]
+    pub slot: u64,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub identity: i64,
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    #[prost(uint64, tag = "5")]
+    pub next: u64,
+    /// What the caller has at an earlier offset.
+    #[prost(message, optional, tag = "6")]
+    pub mark: ::core::option::Option<CopyMark>,
+    /// Whether batches that were merged from other clusters are left out.
+    #[prost(bool, tag = "7")]
+    pub is_merge: bool,
+    /// Begin after the messages up to this time, and not at `next`.
+    #[prost(int64, optional, tag = "8")]
+    pub after_time: ::core::option::Option<i64>,
+    /// Begin at the start of the log, and not at `next`.
+    #[prost(bool, tag = "9")]
+    pub from_start: bool,
+}
+/// Tells one log from another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyMark {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(int64, tag = "2")]
+    pub time: i64,
+    /// The CRC-32C of key and value. Absent: there is no record at the offset.
+    #[prost(fixed32, optional, tag = "3")]
+    pub checksum: ::core::option::Option<u32>,
+}
+/// A piece without a slot is a sign of life.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyPiece {
+    #[prost(uint64, tag = "1")]
+    pub slot: u64,
+    /// Whole batches, or a part of them if `goes_on`. No other bytes come between the parts.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub batches: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "3")]
+    pub goes_on: bool,
+    /// The size of all parts after unpacking. 0 = they are not packed.
+    #[prost(uint32, tag = "4")]
+    pub plain_bytes: u32,
+    /// The offsets that the piece covers. Without batches, they are lost in the source.
+    #[prost(uint64, tag = "5")]
+    pub start: u64,
+    #[prost(uint64, tag = "6")]
+    pub next: u64,
+    /// The end of the decided messages in the source.
+    #[prost(uint64, tag = "7")]
+    pub end: u64,
+    /// Set if the source refuses publishers, and `end` is its last one in this generation.
+    #[prost(uint64, optional, tag = "8")]
+    pub final_in: ::core::option::Option<u64>,
+    /// Ends the slot.
+    #[prost(message, optional, tag = "9")]
+    pub stop: ::core::option::Option<CopyStop>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyStop {
+    /// `parted`, `recreated`, `source-gone`, `refused` or `waiting`.
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
+    /// The leader, if it is another server.
+    #[prost(string, tag = "3")]
+    pub leader: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub leader_address: ::prost::alloc::string::String,
+    /// With `parted`: the offsets that a takeover has skipped, if the caller's log ends among them.
+    #[prost(message, optional, tag = "5")]
+    pub gap: ::core::option::Option<PartitionSpan>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PositionsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The digest of the last answer.
+    #[prost(fixed32, optional, tag = "2")]
+    pub known_digest: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PositionsResponse {
+    /// If it is the known one, the answer has nothing else.
+    #[prost(fixed32, tag = "1")]
+    pub digest: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<GroupPositions>,
+}
+/// One group, cursor or queue in one stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupPositions {
+    /// `cursor`, `kafka` or `queue`. Liftbridge's own groups have cursors.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+    #[prost(int64, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<i64>,
+    #[prost(bool, tag = "6")]
+    pub has_members: bool,
+    /// Only for a queue.
+    #[prost(map = "string, string", tag = "7")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "8")]
+    pub is_share_group: bool,
+    #[prost(bool, tag = "9")]
+    pub has_kafka_defaults: bool,
+    #[prost(bool, tag = "10")]
+    pub has_worked: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub identity: i64,
+    /// The request holds only if this is higher than the receiver's.
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    /// The caller's cluster, and the name of the stream there.
+    #[prost(string, tag = "4")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub callers_stream: ::prost::alloc::string::String,
+    /// For a switch: refuse unless there is a link to the caller.
+    #[prost(bool, tag = "6")]
+    pub needs_link: bool,
+    /// The caller has given up a switch, and the stream takes publishers again.
+    #[prost(bool, tag = "7")]
+    pub opens: bool,
+    /// Groups that work in the caller's cluster by themselves.
+    #[prost(string, repeated, tag = "8")]
+    pub own_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteResponse {
+    /// The receiver's generation afterwards.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnStraysRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The start of each message id. The offset follows it.
+    #[prost(string, tag = "3")]
+    pub id_prefix: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub batches: ::prost::bytes::Bytes,
+}
+/// What the servers of one cluster ask each other.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkQuestion {
+    /// Absent: the question is about the status.
+    #[prost(message, optional, tag = "1")]
+    pub positions: ::core::option::Option<PositionsRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkAnswer {
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<LinkedStreamStatus>,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<GroupPositions>,
+    /// Whether it could not read all positions that it keeps.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredLink {
+    #[prost(message, optional, tag = "1")]
+    pub address: ::core::option::Option<LinkAddress>,
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub mirrors: ::prost::alloc::vec::Vec<LinkPattern>,
+    #[prost(message, repeated, tag = "4")]
+    pub merges: ::prost::alloc::vec::Vec<LinkPattern>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredStream {
+    #[prost(int64, tag = "1")]
+    pub identity: i64,
+    /// Each switch and takeover raises it.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Set while the stream is a mirror.
+    #[prost(message, optional, tag = "3")]
+    pub mirrored: ::core::option::Option<StoredSource>,
+    #[prost(message, repeated, tag = "4")]
+    pub merged: ::prost::alloc::vec::Vec<StoredSource>,
+    #[prost(string, tag = "5")]
+    pub conflicts: ::prost::alloc::string::String,
+    /// The cluster that a takeover still has to demote.
+    #[prost(message, optional, tag = "6")]
+    pub rival: ::core::option::Option<StoredSource>,
+    /// Why the last switch was given up.
+    #[prost(string, tag = "10")]
+    pub failed_switch: ::prost::alloc::string::String,
+    /// Groups that have committed here, as `KIND/NAME`.
+    #[prost(string, repeated, tag = "11")]
+    pub own_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the mirror was the source before.
+    #[prost(bool, tag = "12")]
+    pub was_source: bool,
+    /// Whether `__schemas` still has to skip ids after a takeover.
+    #[prost(bool, tag = "13")]
+    pub skips_ids: bool,
+    /// The settings that it has kept local as a mirror. They stay local in its former source, too.
+    #[prost(string, repeated, tag = "14")]
+    pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(oneof = "stored_stream::Handover", tags = "7, 8, 9")]
+    pub handover: ::core::option::Option<stored_stream::Handover>,
+}
+/// Nested message and enum types in `StoredStream`.
+pub mod stored_stream {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Handover {
+        /// The number of offsets to skip.
+        #[prost(uint64, tag = "7")]
+        TakesOver(u64),
+        #[prost(int64, tag = "8")]
+        SwitchesUntil(i64),
+        /// Why the switch is given up.
+        #[prost(string, tag = "9")]
+        GivesUp(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredSource {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub identity: i64,
+    #[prost(message, optional, tag = "4")]
+    pub options: ::core::option::Option<LinkPattern>,
+    /// For a merge: the partition here of each partition there, and why the merge waits.
+    #[prost(uint32, repeated, tag = "5")]
+    pub targets: ::prost::alloc::vec::Vec<u32>,
+    #[prost(string, tag = "6")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// So many partitions are older than the link. What they had lost before its first contact is not missed.
+    #[prost(uint32, tag = "7")]
+    pub old_partitions: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredPartition {
+    /// The generation of the handover for which the partition is ready.
+    #[prost(uint64, tag = "1")]
+    pub ready_in: u64,
+    /// What a takeover has found, for people.
+    #[prost(string, tag = "2")]
+    pub taken_over: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub strays: ::prost::alloc::vec::Vec<PartitionSpan>,
+    #[prost(message, repeated, tag = "4")]
+    pub feeds: ::prost::alloc::vec::Vec<StoredFeed>,
+    /// The generation of the takeover that the newest gap belongs to.
+    #[prost(uint64, tag = "5")]
+    pub gap_of: u64,
+    /// The end of the newest strays, also after they were published.
+    #[prost(uint64, tag = "6")]
+    pub strays_end: u64,
+}
+/// What a partition remembers of one partition in a source.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredFeed {
+    #[prost(int64, tag = "1")]
+    pub identity: i64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The source's end when the link was cut.
+    #[prost(uint64, tag = "3")]
+    pub source_end: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub missed: ::prost::alloc::vec::Vec<PartitionSpan>,
+    /// The state that waits for `links accept`, and the one that was accepted.
+    #[prost(string, tag = "5")]
+    pub objection: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub accepted: ::prost::alloc::string::String,
+    /// A merge goes on under another producer id after each parting.
+    #[prost(uint32, tag = "7")]
+    pub incarnation: u32,
+    #[prost(int64, optional, tag = "8")]
+    pub after_time: ::core::option::Option<i64>,
+    /// A merge has had nothing to store up to `passed_to`. That counts while its stamp has reached `passed_from`.
+    #[prost(uint64, tag = "9")]
+    pub passed_from: u64,
+    #[prost(uint64, tag = "10")]
+    pub passed_to: u64,
+    #[prost(message, optional, tag = "11")]
+    pub mark: ::core::option::Option<CopyMark>,
+    /// Whether an old partition has had its first contact.
+    #[prost(bool, tag = "12")]
+    pub has_begun: bool,
+}
+/// Generated client implementations.
+pub mod links_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct LinksClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LinksClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LinksClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LinksClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LinksClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// For operators, in the cluster that stores.
+        pub async fn change_link(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeLinkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/ChangeLink",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn link_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LinkStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/LinkStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn link_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LinkRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkRulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/LinkRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// For the servers of another cluster, in the source.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SourceDescription>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// One call carries all partitions of a pair of servers.
+        pub async fn copy(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::CopyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::CopyPiece>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Copy");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Copy"));
+            self.inner.streaming(req, path, codec).await
+        }
+        pub async fn positions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PositionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PositionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Positions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn demote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Demote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn return_strays(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReturnStraysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/ReturnStrays",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod links_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LinksServer.
+    #[async_trait]
+    pub trait Links: std::marker::Send + std::marker::Sync + 'static {
+        /// For operators, in the cluster that stores.
+        async fn change_link(
+            &self,
+            request: tonic::Request<super::ChangeLinkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        >;
+        async fn link_status(
+            &self,
+            request: tonic::Request<super::LinkStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkStatusResponse>,
+            tonic::Status,
+        >;
+        async fn link_rules(
+            &self,
+            request: tonic::Request<super::LinkRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkRulesResponse>,
+            tonic::Status,
+        >;
+        /// For the servers of another cluster, in the source.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SourceDescription>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Copy method.
+        type CopyStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::CopyPiece, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// One call carries all partitions of a pair of servers.
+        async fn copy(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::CopyRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::CopyStream>, tonic::Status>;
+        async fn positions(
+            &self,
+            request: tonic::Request<super::PositionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PositionsResponse>,
+            tonic::Status,
+        >;
+        async fn demote(
+            &self,
+            request: tonic::Request<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteResponse>, tonic::Status>;
+        async fn return_strays(
+            &self,
+            request: tonic::Request<super::ReturnStraysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct LinksServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LinksServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LinksServer<T>
+    where
+        T: Links,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/liftbridge.v1.Links/ChangeLink" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeLinkSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::ChangeLinkRequest>
+                    for ChangeLinkSvc<T> {
+                        type Response = super::ChangeLinkResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeLinkRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::change_link(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeLinkSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/LinkStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct LinkStatusSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::LinkStatusRequest>
+                    for LinkStatusSvc<T> {
+                        type Response = super::LinkStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::link_status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LinkStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/LinkRules" => {
+                    #[allow(non_camel_case_types)]
+                    struct LinkRulesSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::LinkRulesRequest>
+                    for LinkRulesSvc<T> {
+                        type Response = super::LinkRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::link_rules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LinkRulesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: Links>(pub Arc<T>);
+                    impl<
+                        T: Links,
+                    > tonic::server::UnaryService<super::DescribeSourceRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::SourceDescription;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeSourceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/Copy" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopySvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::StreamingService<super::CopyRequest>
+                    for CopySvc<T> {
+                        type Response = super::CopyPiece;
+                        type ResponseStream = T::CopyStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::CopyRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::copy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/Positions" => {
+                    #[allow(non_camel_case_types)]
+                    struct PositionsSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::PositionsRequest>
+                    for PositionsSvc<T> {
+                        type Response = super::PositionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PositionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::positions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PositionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/Demote" => {
+                    #[allow(non_camel_case_types)]
+                    struct DemoteSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::DemoteRequest>
+                    for DemoteSvc<T> {
+                        type Response = super::DemoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DemoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::demote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DemoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/ReturnStrays" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReturnStraysSvc<T: Links>(pub Arc<T>);
+                    impl<
+                        T: Links,
+                    > tonic::server::UnaryService<super::ReturnStraysRequest>
+                    for ReturnStraysSvc<T> {
+                        type Response = super::ChangeLinkResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReturnStraysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::return_strays(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReturnStraysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LinksServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "liftbridge.v1.Links";
+    impl<T> tonic::server::NamedService for LinksServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -68,6 +68,8 @@ pub struct StorageTroubles {
     pub queue_trouble: Option<String>,
     /// What is wrong with the registry of schemas.
     pub schema_trouble: Option<String>,
+    /// Which links need an operator.
+    pub link_trouble: Option<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

@@ -82,7 +82,8 @@ impl AdminCalls<'_> {
             let Position { group, is_kafka, stream, partition, next } = position;
             let (stream, Range { start, end }) = (stream.name.clone(), history.range()?);
             let behind_for = history.age_of(next.unwrap_or_default(), now);
-            Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for })
+            let skipped = self.node.skipped(stream.as_str(), partition, &(next.unwrap_or_default().max(start)..end));
+            Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for, skipped })
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });
         histories.measured_at = Some(now);

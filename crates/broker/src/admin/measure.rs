@@ -48,6 +48,7 @@ impl AdminCalls<'_> {
             let loads = Arc::clone(&self.node.queues.measured.lock());
             super::queue_metrics::show_queues(&loads);
             super::schema_metrics::show_checks(self.node);
+            super::link_metrics::show_links(&self.node.linked_streams());
         }
         super::schema_metrics::show_registry(self.node);
         let feature_level = replicas.member.metadata.state().feature_level();

@@ -99,6 +99,7 @@ impl AdminCalls<'_> {
             .chain(storage.transaction_trouble)
             .chain(storage.queue_trouble)
             .chain(storage.schema_trouble)
+            .chain(storage.link_trouble)
             .chain(of_archive)
             .collect()
     }

@@ -44,6 +44,7 @@ impl Node {
             transaction_trouble: self.transaction_trouble(),
             queue_trouble: self.queues.trouble(),
             schema_trouble: self.schema_trouble(),
+            link_trouble: self.link_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
             offline_count,

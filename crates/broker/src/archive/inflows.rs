@@ -1,28 +1,19 @@
-//! Streams that the servers fill themselves. Such a stream is a mirror, so it refuses publishers until it is complete.
+//! Fills restored streams from the archive, and lets mounts follow their clusters.
 
-use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_auth::Authorized;
-use liftbridge_commitlog::Batch;
 use liftbridge_metadata_raft::{
-    ARCHIVE_ITEMS_MAX, AddPartitions, AlterStream, ArchiveCommand, ArchiveLocation, AttachArchive, Catalogue, Command,
-    CreateStream, Part, PartitionName, ReplicaCount, Stream,
+    ARCHIVE_ITEMS_MAX, AddPartitions, ArchiveCommand, ArchiveLocation, AttachArchive, Catalogue, Command, CreateStream,
+    Part, PartitionName, Stream,
 };
-use liftbridge_partition::StreamPolicy;
 use liftbridge_tiered_storage::ArchiveError;
-use liftbridge_types::{
-    AckPolicy, ArchivePointer, PartitionId, SettingOverrides, StreamId, StreamName, Timestamp, TopicConfigs,
-    duration_text,
-};
+use liftbridge_types::{ArchivePointer, PartitionId, StreamId, StreamName, Timestamp, duration_text};
 use tokio::time::Instant;
 
 use crate::archive_access::Task;
-use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
-use crate::requests::AppendBatches;
 use crate::streams::Inflow;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,11 +23,6 @@ const BLOCKS_AHEAD: usize = 4;
 /// A stream in use has messages that are slightly past its retention, because whole blocks are removed. They may be
 /// older by this fraction of the limit.
 const RETENTION_SLACK_DIVISOR: u32 = 10;
-
-fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
-    configs.set(TopicConfigs::MIRROR, if inflow.is_some() { "true" } else { "" });
-    configs.set(TopicConfigs::INFLOW, &inflow.map(|inflow| inflow.to_string()).unwrap_or_default());
-}
 
 impl Node {
     /// Lifts the age limit of a stream if it would remove the messages that the stream is about to get. Returns the
@@ -54,34 +40,6 @@ impl Node {
         ))
     }
 
-    /// Creates a stream that refuses publishers. In a smaller cluster it gets more replicas as servers join.
-    pub(super) async fn create_with_inflow(
-        &self,
-        mut stream: CreateStream,
-        inflow: Inflow,
-    ) -> Result<StreamId, ArchiveCallError> {
-        set_inflow(&mut stream.overrides.topic_configs, Some(inflow));
-        if let ReplicaCount::Exactly(count) = stream.replicas
-            && count as usize > self.member.metadata.state().brokers().iter().len()
-        {
-            stream.replicas = ReplicaCount::UpTo(count);
-        }
-        let end = Instant::now() + Duration::from_secs(5);
-        Ok(StreamId::new(self.member.agreement.reach_by(Command::CreateStream(stream), end).await?.get()))
-    }
-
-    /// Changes why the servers write to a stream. `None` opens it to publishers.
-    pub(super) async fn change_inflow(
-        &self,
-        name: &StreamName,
-        inflow: Option<Inflow>,
-    ) -> Result<(), ArchiveCallError> {
-        let mut changes = SettingOverrides::default();
-        set_inflow(&mut changes.topic_configs, inflow);
-        let command = AlterStream { name: name.clone(), changes, unset: Vec::new() };
-        Ok(self.member.agreement.reach(Command::AlterStream(command)).await?)
-    }
-
     /// Gives the partitions of a stream these messages.
     pub(super) async fn attach(
         &self,
@@ -95,32 +53,6 @@ impl Node {
             let (locations, stream, pointers) = (locations.to_vec(), stream.clone(), some.to_vec());
             let command = AttachArchive { locations, stream, stream_id, first_partition, pointers, is_copied };
             self.member.agreement.reach(Command::Archive(ArchiveCommand::Attach(command))).await?;
-        }
-        Ok(())
-    }
-
-    /// Appends batches to a mirror that is led here, with their offsets and times. Returns when they are committed.
-    pub(super) async fn append_copies(
-        self: &Arc<Self>,
-        (stream, partition): (&StreamName, PartitionId),
-        batches: Vec<Batch>,
-    ) -> Result<(), ArchiveCallError> {
-        let unavailable = |error: &dyn fmt::Display| ArchiveCallError::Unavailable(error.to_string());
-        let request = AppendBatches {
-            stream: stream.as_str().into(),
-            partition: partition.to_wire(),
-            ack_policy: AckPolicy::All,
-        };
-        let publisher = Broker::of(Arc::clone(self)).publishing().append_batches(Authorized::internal(request)).await;
-        let (publisher, mut outcomes) = (publisher.map_err(|error| unavailable(&error))?.without_others(), Vec::new());
-        for batch in batches {
-            let copy =
-                StreamPolicy::check_inflow(&batch).map_err(|error| ArchiveCallError::Refused(error.to_string()))?;
-            let published = publisher.publish(crate::schemas::Checked::exempt(copy), None).await;
-            outcomes.push(published.map_err(|error| unavailable(&error))?.outcome);
-        }
-        for outcome in outcomes {
-            outcome.await.map_err(|error| unavailable(&error))?.map_err(|error| unavailable(&error))?;
         }
         Ok(())
     }

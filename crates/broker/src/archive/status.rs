@@ -139,6 +139,7 @@ fn inflow_text(inflow: Inflow, agreed: &AgreedPartition) -> String {
         }
         (Inflow::Copy, None) => "other partitions are still being copied".to_owned(),
         (Inflow::Restore, None) => "a restore is under way. If it was interrupted, delete the stream".to_owned(),
+        (Inflow::Link, _) => "the stream mirrors one of another cluster: see `links status`".to_owned(),
         (Inflow::Import, _) => "an import is under way. If it was interrupted, run it again".to_owned(),
         (Inflow::Pinned | Inflow::Mount(..), _) => "the stream is a mount of another cluster's".to_owned(),
     }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_groups::cursors::{
     CursorError, FetchCursor, FoundCursor, PartitionExtent, PositionCorrection, SetCursor,
@@ -91,6 +92,10 @@ pub struct AskCommitted(pub Vec<(StreamId, PartitionId)>);
 /// Asks a server in which streams it keeps positions of consumer groups. An older release names none.
 #[derive(Clone, Copy, Debug)]
 pub struct AskGroupStreams;
+
+/// A question for the links on a server. The answer is `None` while they do not run.
+#[derive(Clone, Debug)]
+pub struct AskLinks(pub Bytes);
 
 /// Asks the leader of some partitions whether they have committed all messages of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,4 +231,5 @@ calls! {
     QueueProgress(AskProgress) -> LedProgress, |_| SURVEY;
     // The partition is loaded, its messages are read, and then the change is committed.
     ChangeQueuePartition(ChangePartition) -> Result<Changed, QueueError>, |_| Duration::from_secs(20);
+    Links(AskLinks) -> Option<Bytes>, |_| SURVEY;
 }

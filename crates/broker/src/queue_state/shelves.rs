@@ -63,6 +63,8 @@ pub(crate) struct Read {
     offer: Offer,
     bytes_max: usize,
     isolation: Isolation,
+    /// Whether merged messages are left out.
+    is_local: bool,
 }
 
 impl Led {
@@ -98,7 +100,13 @@ impl Led {
         self.shelves.push(Shelved { place: offer.place, start, is_new, content: None });
         let count = usize::try_from(want.count.min(offer.count_max)).unwrap_or(usize::MAX);
         let bytes_max = count.saturating_mul(MESSAGE_READ_BYTES).clamp(RETRY_READ_BYTES, READ_BYTES_MAX);
-        Step::Read(Read { source, offer, bytes_max, isolation: self.isolation() })
+        Step::Read(Read {
+            source,
+            offer,
+            bytes_max,
+            isolation: self.isolation(),
+            is_local: self.queue.settings().is_local,
+        })
     }
 
     fn take_from(
@@ -158,8 +166,11 @@ fn handout(place: Place, piece: &Piece, given: Given) -> Result<Option<Handout>,
 impl Read {
     /// Fills the shelf, and wakes the members that wait for a read. It uses the memory for reads of `owner`.
     pub(crate) async fn run(self, queue: Arc<LedQueue>, owner: Option<Owner>) {
-        let Self { source, offer: Offer { place, offsets, is_new, .. }, bytes_max, isolation } = self;
+        let Self { source, offer: Offer { place, offsets, is_new, .. }, bytes_max, isolation, is_local } = self;
         let mut read = source.read(offsets.start, is_new, bytes_max, owner.as_ref(), isolation).await;
+        for batch in read.iter_mut().flat_map(|read| &mut read.batches).filter(|it| is_local && it.is_merged()) {
+            *batch = batch.emptied();
+        }
         let lasts = read.as_ref().is_ok_and(|it| it.had_room() && it.batches.iter().all(|it| !it.header().may_expire));
         let shelf = read.as_mut().map(|read| Shelf::new(offsets.start, std::mem::take(&mut read.batches)));
         let content = Content {

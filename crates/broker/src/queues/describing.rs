@@ -129,7 +129,13 @@ impl QueueCalls<'_> {
         }
         let now = kafka_time(self.node.replicas.clock.now());
         let open_for = progress.open_since.and_then(|since| u64::try_from(now.saturating_sub(since)).ok()).unwrap_or(0);
-        let backlog = log.map(|log| log.end.since(progress.head.reach.max(log.start)));
+        let backlog = log.map(|log| progress.head.reach.max(log.start)..log.end).map(|rest| {
+            rest.end.since(rest.start).saturating_sub(self.node.skipped(
+                stream.name.as_str(),
+                id.place.partition,
+                &rest,
+            ))
+        });
         QueuePartition { stream: stream.name.clone(), progress, backlog, open_for: Duration::from_millis(open_for) }
     }
 

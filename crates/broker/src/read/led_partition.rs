@@ -6,9 +6,11 @@ use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
-    Isolation, Partition, PartitionStatus, PublishError, ReadBatches, ReadClient, ReadFailure, SubscribeError,
+    Isolation, Partition, PartitionStatus, ProducersQuery, PublishError, ReadBatches, ReadClient, ReadFailure,
+    StartPosition, SubscribeError,
 };
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, ProducerId, StreamId};
+use liftbridge_replication::ProducerSummary;
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, ProducerId, StreamId, Timestamp};
 use tokio::sync::futures::Notified;
 
 use crate::broker::{Broker, ReadCalls};
@@ -139,6 +141,40 @@ impl LedPartition {
         self.replica
             .read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref(), self.isolation)
             .await
+    }
+
+    /// See [`Partition::read_for_copy`].
+    ///
+    /// # Errors
+    /// When the log cannot be read here.
+    pub async fn read_for_copy(
+        &self,
+        start: Offset,
+        bytes_max: usize,
+        connection: u64,
+    ) -> Result<ReadBatches, ReadFailure> {
+        self.resume().await?;
+        self.pass_blocks(start, connection);
+        self.replica.read_for_copy(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref()).await
+    }
+
+    /// The first committed message that was stored at this time or later, or else the end of those.
+    ///
+    /// # Errors
+    /// When the log cannot be read here.
+    pub async fn first_stored_at(&self, time: Timestamp) -> Result<Offset, ReadFailure> {
+        self.resume().await?;
+        Ok(self.replica.find(StartPosition::Timestamp(time)).await?)
+    }
+
+    /// The newest batches of one producer, committed or not.
+    ///
+    /// # Errors
+    /// When this server is not certain of its log.
+    pub async fn producer(&self, id: ProducerId) -> Result<Option<ProducerSummary>, ReadFailure> {
+        self.resume().await?;
+        let report = self.replica.producers(ProducersQuery::One(id)).await.filter(|it| it.is_authoritative);
+        Ok(report.ok_or(SubscribeError::NotLeader)?.producers.pop())
     }
 
     /// See [`Partition::wait_for_block`].

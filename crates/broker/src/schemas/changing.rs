@@ -49,6 +49,9 @@ impl SchemaCalls<'_> {
         if plan.decision.records.is_empty() {
             return Ok(plan.decision.outcome);
         }
+        if self.broker.agreed(SCHEMAS.name).is_some_and(|stream| stream.overrides.topic_configs.has_inflow()) {
+            return Err(Code::NotPermitted.because("the registry mirrors that of another cluster: change it there"));
+        }
         let _turn = timeout_at(deadline, self.node.schemas.writing.lock()).await.map_err(|_| late("others wait"))?;
         let (mut deleted, mut in_doubt, mut failure) = (Vec::new(), None, "`__schemas` does not answer".to_owned());
         while Instant::now() < deadline {

@@ -31,7 +31,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
 
 impl SchemaCalls<'_> {
     /// Creates `__schemas` when it is first needed.
-    pub(super) async fn make_stream(self) -> Result<Arc<Stream>, String> {
+    pub(crate) async fn make_stream(self) -> Result<Arc<Stream>, String> {
         let mut definition = definition_of(SCHEMAS, self.node.replicas.clock.now());
         // An id that a power cut takes back would be given twice.
         definition.overrides.sync = Some(SyncPolicy::Commit);

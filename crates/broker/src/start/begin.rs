@@ -151,6 +151,7 @@ pub(crate) async fn begin_node(
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
         audience: OnceLock::new(),
+        links: OnceLock::new(),
         keepers: Keepers::new(&config, &shared_tables),
         group_timeouts: config.group_timeouts,
         coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),

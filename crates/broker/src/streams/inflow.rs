@@ -1,4 +1,4 @@
-//! The mark of a stream that only the servers write to: a restore, an import or a mount.
+//! The mark of a stream that only the servers write to: a restore, an import, a mount or a link.
 
 use std::fmt;
 
@@ -14,6 +14,8 @@ pub(crate) enum Inflow {
     Copy,
     /// An import sends it batches.
     Import,
+    /// It mirrors a stream of another cluster.
+    Link,
     /// It is a fixed state of another stream.
     Pinned,
     /// It follows this stream in this archive.
@@ -26,7 +28,9 @@ impl Inflow {
         if let ["mount", archive, stream] = text.split(' ').collect::<Vec<_>>()[..] {
             return Some(Self::Mount(ArchiveId(archive.parse().ok()?), StreamId::new(stream.parse().ok()?)));
         }
-        [Self::Restore, Self::Copy, Self::Import, Self::Pinned].into_iter().find(|inflow| inflow.to_string() == text)
+        [Self::Restore, Self::Copy, Self::Import, Self::Link, Self::Pinned]
+            .into_iter()
+            .find(|inflow| inflow.to_string() == text)
     }
 
     pub(crate) fn is_mount(self) -> bool {
@@ -41,6 +45,7 @@ impl fmt::Display for Inflow {
             Self::Restore => f.write_str("restore"),
             Self::Copy => f.write_str("copy"),
             Self::Import => f.write_str("import"),
+            Self::Link => f.write_str("link"),
             Self::Pinned => f.write_str("pinned"),
             Self::Mount(archive, stream) => write!(f, "mount {} {}", archive.0, stream.get()),
         }

@@ -44,6 +44,8 @@ pub(crate) type TransactionsClient = transactions_client::TransactionsClient<Tra
 pub(crate) type QueuesClient = liftbridge_proto::v1::queues_client::QueuesClient<Transport>;
 /// The same for the service of schemas.
 pub(crate) type SchemasClient = liftbridge_proto::v1::schemas_client::SchemasClient<Transport>;
+/// The same for the service of links.
+pub type LinksClient = liftbridge_proto::v1::links_client::LinksClient<InterceptedService<Channel, Headers>>;
 /// The same for the service of rules, roles, users and quotas.
 pub(crate) type AccessClient = access_client::AccessClient<Transport>;
 /// The same for the service of logins.
@@ -79,6 +81,7 @@ services!(
     TransactionsClient,
     QueuesClient,
     SchemasClient,
+    LinksClient,
     AccessClient,
     AuthClient,
     OperationsClient,
@@ -120,6 +123,7 @@ pub(crate) struct Connections {
     is_encrypted: bool,
     connect_timeout: Duration,
     message_bytes_max: usize,
+    pub(crate) stream_window_bytes: u32,
 }
 
 impl Connections {
@@ -138,6 +142,7 @@ impl Connections {
             is_encrypted: tls.is_some(),
             connect_timeout: limits.connect_timeout,
             message_bytes_max: limits.message_bytes_max,
+            stream_window_bytes: STREAM_WINDOW_BYTES,
         })
     }
 
@@ -194,7 +199,7 @@ impl Connections {
         let endpoint = Endpoint::from(uri("http")?)
             .connect_timeout(self.connect_timeout)
             .max_frame_size(FRAME_BYTES_MAX)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         // `https` as the connection's own scheme would make tonic add its own TLS. So only the requests name it.
         Ok(if self.is_encrypted { endpoint.origin(uri("https")?) } else { endpoint })

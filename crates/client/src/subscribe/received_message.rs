@@ -42,4 +42,9 @@ impl ReceivedMessage {
     pub fn schema_id(&self) -> Option<i32> {
         SchemaName::id_in(self.headers.get(VALUE_SCHEMA_HEADER).unwrap_or(&self.value))
     }
+
+    /// Where it was published, if a link has merged it from another cluster. A publisher can set the same header.
+    pub fn origin(&self) -> Option<liftbridge_types::Origin<'_>> {
+        liftbridge_types::Origin::parse(self.headers.get(liftbridge_types::ORIGIN_HEADER)?)
+    }
 }

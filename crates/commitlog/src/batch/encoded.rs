@@ -3,6 +3,7 @@
 //! the way through the server, the replicas and the readers.
 
 mod content;
+mod merged;
 mod of_kafka;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use crate::record::{RecordFault, RecordParts};
 
 pub use content::Content;
 use content::Encoding;
+pub use merged::{MergeWriter, merged_offset};
 pub use of_kafka::KafkaRules;
 
 /// The most messages in one batch of a client.
@@ -180,7 +182,7 @@ impl EncodedBatch {
     }
 
     /// A batch of another log, which keeps its times and the offsets that it covers. It loses its producer, whose other
-    /// batches may be missing. Bytes after the batch are ignored.
+    /// batches may be missing, unless it was merged. Bytes after the batch are ignored.
     ///
     /// # Errors
     /// When the batch does not verify.
@@ -189,10 +191,40 @@ impl EncodedBatch {
         if batch.role() != BatchRole::Plain {
             return Err(BatchError::Unsupported { feature: "transactions" });
         }
-        let (header, mut bytes) = (BatchHeader { producer: None, ..*batch.header() }, batch.bytes().to_vec());
+        let producer = batch.header().producer.filter(|_| batch.is_merged());
+        let (header, mut bytes) = (BatchHeader { producer, ..*batch.header() }, batch.bytes().to_vec());
         header.encode_into(&mut bytes, BatchRole::Plain);
-        let (payload_bytes, copied_time) = (bytes.len() - HEADER_BYTES, Some(header.append_time));
-        Ok(Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts: false, copied_time })
+        Ok(Self { copied_time: Some(header.append_time), ..Self::unchecked(header, bytes) })
+    }
+
+    /// Like [`Self::copy_of`], for a log that has all batches of the other one. It keeps its producer and its ids.
+    ///
+    /// # Errors
+    /// When the batch is encrypted, or part of a transaction.
+    pub fn mirror_of(batch: &Batch) -> Result<Self, BatchError> {
+        let (header, bytes) = (*batch.header(), batch.bytes().to_vec());
+        if header.is_encrypted || batch.role() != BatchRole::Plain {
+            return Err(BatchError::Unsupported { feature: "a copy of an encrypted or transactional batch" });
+        }
+        if header.has_message_ids {
+            // `open` relies on records that can be read.
+            batch.open()?;
+        }
+        let (has_message_ids, copied_time) = (header.has_message_ids, Some(header.append_time));
+        Ok(Self { has_message_ids, copied_time, ..Self::unchecked(header, bytes) })
+    }
+
+    /// A batch without records that takes `count` offsets, at least one. Without a time it gets the present one.
+    pub fn gap(count: u32, copied_time: Option<Timestamp>) -> Self {
+        let header = BatchHeader { last_offset_delta: count.saturating_sub(1), ..BatchHeader::unplaced() };
+        let mut bytes = vec![0; HEADER_BYTES];
+        header.encode_into(&mut bytes, BatchRole::Plain);
+        Self { copied_time, ..Self::unchecked(header, bytes) }
+    }
+
+    fn unchecked(header: BatchHeader, bytes: Vec<u8>) -> Self {
+        let payload_bytes = bytes.len() - HEADER_BYTES;
+        Self { header, bytes, payload_bytes, has_message_ids: false, has_trace_contexts: false, copied_time: None }
     }
 
     /// A marker with this role.
@@ -200,7 +232,7 @@ impl EncodedBatch {
         let mut bytes = vec![0; HEADER_BYTES];
         let header = BatchHeader { producer: Some(producer), ..BatchHeader::unplaced() };
         header.encode_into(&mut bytes, role);
-        Self { header, bytes, payload_bytes: 0, has_message_ids: false, has_trace_contexts: false, copied_time: None }
+        Self::unchecked(header, bytes)
     }
 
     /// What it has to do with a transaction.

@@ -219,6 +219,15 @@ impl Cursors {
         })
     }
 
+    /// All cursors in the streams that `id_of` finds, those of groups too, with their positions.
+    pub fn in_streams(&self, id_of: impl Fn(&str) -> Option<StreamId>) -> impl Iterator<Item = (CursorName, i64)> {
+        self.committed.entries().filter_map(move |(key, stored)| {
+            let (cursor, stream, partition) = super::record::parts_of(key)?;
+            let name = || CursorName { cursor: cursor.to_owned(), stream: stream.to_owned(), partition };
+            stored.is_of(Some(id_of(stream)?)).then(|| (name(), stored.position))
+        })
+    }
+
     /// Sets a cursor. `extent` is the end of the partition that the position is in, from its leader; `None` = the
     /// leader did not answer. This partition has joined the `transaction` of the request.
     ///

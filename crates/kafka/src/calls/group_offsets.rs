@@ -273,14 +273,16 @@ async fn offsets_of(
         let answer = |mut topic: OffsetFetchRequestTopics| {
             let stream = stream_of(&topic);
             topic.partition_indexes = distinct(topic.partition_indexes, |index| *index);
-            answer_topic(topic, |index| {
+            let mut answered = answer_topic(topic, |index| {
                 let Some(stream) = stream.clone()? else { return Ok(None) };
                 let place = (stream.name.as_str().to_owned(), index);
                 if requires_stable && group.is_pending(&place) {
                     return Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
                 }
                 Ok(offsets.get(&place).map(|kept| &kept.committed).filter(|it| it.counts_for(Some(&stream))))
-            })
+            });
+            stream.iter().flatten().for_each(|stream| pass_gaps(client, stream, &mut answered));
+            answered
         };
         let Some(asked) = asked else { return Ok(all_topics(client, offsets).into_iter().map(answer).collect()) };
         let asked = joined(
@@ -296,6 +298,18 @@ async fn offsets_of(
         Ok(asked.into_iter().map(answer).collect())
     });
     reading.await?
+}
+
+/// A group at the gap that a takeover has left is behind it. Otherwise tools would count each skipped offset as lag.
+fn pass_gaps(client: &Client, stream: &AgreedStream, topic: &mut OffsetFetchResponseTopics) {
+    for answer in topic.partitions.iter_mut().filter(|it| it.committed_offset >= 0) {
+        let Some(partition) = liftbridge_types::PartitionId::from_wire(answer.partition_index) else { continue };
+        let offset = liftbridge_types::Offset::new(answer.committed_offset.unsigned_abs());
+        let passed = client.broker().links().past_gap(stream.name.as_str(), partition, offset);
+        if passed != offset {
+            (answer.committed_offset, answer.committed_leader_epoch) = (liftbridge_commitlog::kafka_offset(passed), -1);
+        }
+    }
 }
 
 /// Joins each item to the first one with its key. So a request cannot multiply the answer by repeating a name, and all

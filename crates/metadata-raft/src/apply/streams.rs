@@ -120,6 +120,7 @@ impl ClusterState {
         for partition in stream.partitions.iter().filter(|partition| !partition.paused) {
             self.brokers.count_closed(partition);
         }
+        self.links.streams.remove(&command.name);
         let deleted = ClusterEvent::StreamDeleted(DeletedStream { id: stream.id, name: stream.name.clone() });
         Ok([deleted].into_iter().chain(self.rebalance_readers(index, &stream.name)).collect())
     }

@@ -96,6 +96,8 @@ pub(crate) fn encode_snapshot(
             producers: producers::encode(state.producers()),
             archive: archive::encode_state(state.archive()),
             queues: state.queues().iter().map(|queue| queues::encode(queue)).collect(),
+            links: super::links::encode_links(state.links()),
+            linked_streams: super::links::encode_streams(state.links()),
         }),
     };
     message.encode_to_vec()
@@ -150,6 +152,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             producers: Arc::new(producers::decode(state.producers)?),
             archive: archive::decode_state(state.archive.unwrap_or_default())?,
             queues: queues::decode_all(state.queues)?,
+            links: super::links::decode(&state.links, state.linked_streams)?,
         }
         .with_loads_counted(),
     })

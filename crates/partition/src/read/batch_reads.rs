@@ -48,13 +48,42 @@ impl Partition {
         owner: Option<&Owner>,
         isolation: Isolation,
     ) -> Result<ReadBatches, ReadFailure> {
+        Self::read_once(self.reader_for(client, owner, isolation)?, start, bytes_max, true).await
+    }
+
+    /// The same for a copy in another cluster: decided batches, with their expired records. Those delete keys.
+    pub async fn read_for_copy(
+        self: &Arc<Self>,
+        start: Offset,
+        bytes_max: usize,
+        client: ReadClient,
+        owner: Option<&Owner>,
+    ) -> Result<ReadBatches, ReadFailure> {
+        Self::read_once(self.reader_for(client, owner, Isolation::ReadCommitted)?, start, bytes_max, false).await
+    }
+
+    fn reader_for(
+        self: &Arc<Self>,
+        client: ReadClient,
+        owner: Option<&Owner>,
+        isolation: Isolation,
+    ) -> Result<Reader, ReadFailure> {
         let (seen, view) = self.readable()?;
         let mut reader = Reader::new(Arc::clone(self), view, seen.generation, owner.cloned());
         (reader.client, reader.isolation) = (Some(client), isolation);
-        let span = start..readable_end(&isolation.sees(seen));
+        Ok(reader)
+    }
+
+    async fn read_once(
+        mut reader: Reader,
+        start: Offset,
+        bytes_max: usize,
+        hides: bool,
+    ) -> Result<ReadBatches, ReadFailure> {
+        let span = start..readable_end(&reader.seen());
         while !span.is_empty() {
             let (batches, share) = match reader.read(span.clone(), Form::Stored { bytes_max }).await? {
-                Read::Chunk(chunk) => chunk.into_stored(reader.visibility())?,
+                Read::Chunk(chunk) => chunk.into_stored(hides.then(|| reader.visibility()))?,
                 Read::Removed(_) => return Err(ReadFailure::OutOfRange),
                 Read::OnItsWay => return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() }),
                 Read::Again => continue,

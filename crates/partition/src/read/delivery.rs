@@ -211,9 +211,16 @@ impl Chunk {
 
     /// All batches as they are stored, without hidden records, and their share of the memory. The first may begin
     /// before the offsets that were to be read.
-    pub(super) fn into_stored(self, visibility: Visibility<'_>) -> Result<(Vec<Batch>, Option<ReadShare>), BatchError> {
+    pub(super) fn into_stored(
+        self,
+        visibility: Option<Visibility<'_>>,
+    ) -> Result<(Vec<Batch>, Option<ReadShare>), BatchError> {
         let offsets = Offset::ZERO..self.span.end;
-        let visible = |batch: Batch| batch.part(&offsets)?.map(|part| visibility.visible_part(part)).transpose();
+        let hide = |part| match visibility {
+            Some(visibility) => visibility.visible_part(part),
+            None => Ok(part),
+        };
+        let visible = |batch: Batch| batch.part(&offsets)?.map(hide).transpose();
         let batches = self.batches.into_iter().map(visible).filter_map(Result::transpose).collect::<Result<_, _>>()?;
         Ok((batches, self.share))
     }

@@ -158,7 +158,9 @@ impl Turn<'_> {
             high_watermark: role.high_watermark(),
             producers: match query {
                 ProducersQuery::One(id) => state.table.summary_of(id).into_iter().collect(),
-                ProducersQuery::Latest(count) => state.table.summaries().take(count).collect(),
+                ProducersQuery::Latest(count) => {
+                    state.table.summaries().filter(|it| !it.id.is_merge()).take(count).collect()
+                }
             },
             producer_count: state.table.len(),
             id_count: state.ids.len(),

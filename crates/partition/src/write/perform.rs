@@ -18,6 +18,7 @@
 //! off. After a crash behind step 4 the batch is still here, whether or not its publishers got an answer.
 
 mod judging;
+mod merging;
 mod transactions;
 
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use crate::state::{LogFailed, refusal_for, stable_end};
 use crate::write::claims::BatchClaims;
 use crate::write::commit_times::BatchTimes;
 use crate::write::pending_replies::PendingReply;
-use crate::write::policy::{CheckedBatch, StreamPolicy};
+use crate::write::policy::{CheckedBatch, StreamPolicy, Writer};
 use crate::write::proposal::{Origin, Proposal};
 use crate::write::publish_batch::Records;
 use crate::write::spans::PartitionTracer;
@@ -112,9 +113,8 @@ impl<'a> Cycle<'a> {
         if let Records::Marker(marker) = proposal.records {
             return self.propose_marker(&marker, proposal);
         }
-        if let Err(refusal) =
-            self.policy.admits_writer(proposal.records.writer(), self.replica.open.context.route.partition)
-        {
+        let writer = proposal.records.writer();
+        if let Err(refusal) = self.policy.admits_writer(writer, self.replica.open.context.route.partition) {
             return proposal.reply.answer(Err(refusal));
         }
         let order = proposal.records.order().cloned();
@@ -122,7 +122,7 @@ impl<'a> Cycle<'a> {
         if self.replica.open.producers.window().is_zero() || proposal.claims.is_transactional {
             proposal.claims.ids.clear();
         }
-        if !self.takes(&proposal) {
+        if !self.takes(&proposal) || matches!(writer, Writer::Merge(_)) {
             self.append();
         }
         // Look only now: the append may have refused an earlier batch.
@@ -135,7 +135,12 @@ impl<'a> Cycle<'a> {
         if let Err(refusal) = self.check_transaction(&proposal.claims) {
             return proposal.reply.answer(Err(refusal));
         }
-        let new = if proposal.claims.are_any() { self.unless_judged(proposal) } else { Some(proposal) };
+        let new = match writer {
+            Writer::Merge(terms) => self.unless_overtaken(proposal, terms),
+            Writer::Client | Writer::Mirror if proposal.claims.are_any() => self.unless_judged(proposal),
+            // The source of a copy has judged it.
+            _ => Some(proposal),
+        };
         if let Some(proposal) = new {
             self.offer(proposal);
         }
@@ -185,7 +190,7 @@ impl<'a> Cycle<'a> {
     fn as_stored(&self, records: Records) -> Records {
         let of_stream = self.replica.open.log.compression();
         match records {
-            Records::Encoded(CheckedBatch { encoded: batch, .. }, _)
+            Records::Encoded(CheckedBatch { encoded: batch, writer: Writer::Client | Writer::Mirror, .. }, _)
                 if matches!(of_stream, StreamCompression::Always(own)
                     if own != Compression::NONE && own.codec() != batch.codec() && !batch.is_verbatim()) =>
             {

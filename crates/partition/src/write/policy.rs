@@ -30,8 +30,19 @@ pub enum Writer {
     Client,
     /// A client that copies another cluster's topic with its offsets.
     Mirror,
-    /// The servers, while they restore, import or mount the stream.
+    /// The servers, while they restore, import, mount or mirror the stream.
     Inflow,
+    /// The servers, with the messages of another cluster. They write beside the clients.
+    Merge(MergeTerms),
+}
+
+/// When a merged batch may be stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MergeTerms {
+    /// The offset in the other cluster of the last message that was merged before it.
+    pub after: Option<Offset>,
+    /// Its keys were compared with the log up to here, and no later record may have one. `None` = keys do not count.
+    pub compared_end: Option<Offset>,
 }
 
 /// A batch that a stream accepts.
@@ -44,6 +55,16 @@ pub struct CheckedBatch {
 }
 
 impl CheckedBatch {
+    /// A batch that another cluster has accepted, for a mirror that ends at `offset`.
+    pub fn mirrored(encoded: EncodedBatch, offset: Offset) -> Self {
+        Self { encoded, writer: Writer::Inflow, expected_offset: Some(offset) }
+    }
+
+    /// The same for a merge.
+    pub fn merged(encoded: EncodedBatch, terms: MergeTerms) -> Self {
+        Self { encoded, writer: Writer::Merge(terms), expected_offset: None }
+    }
+
     /// Its bytes.
     pub fn encoded(&self) -> &EncodedBatch {
         &self.encoded
@@ -104,6 +125,11 @@ impl StreamPolicy {
         self.has_concurrency_control || self.writer != Writer::Client
     }
 
+    /// Whether only the servers write to the stream.
+    pub fn has_inflow(&self) -> bool {
+        self.writer == Writer::Inflow
+    }
+
     /// Checks who writes, and how. This is cheap, so a server also asks before it hands a message to other streams.
     ///
     /// # Errors
@@ -118,6 +144,7 @@ impl StreamPolicy {
 
     /// The partition asks this in the turn that stores a message, because the writer may have changed meanwhile.
     pub(crate) fn admits_writer(&self, writer: Writer, partition: PartitionId) -> Result<(), PublishError> {
+        let writer = if matches!(writer, Writer::Merge(_)) { Writer::Client } else { writer };
         if writer == self.writer { Ok(()) } else { Err(PublishError::Readonly { partition }) }
     }
 

@@ -10,12 +10,12 @@ use liftbridge_types::{
     refuses_duplicate,
 };
 
-use crate::producers::hashed_ids;
+use crate::producers::{hashed_ids, stored_stamp};
 use crate::requests::Publish;
 use crate::transactions::Marker;
 use crate::write::admission::AdmissionPermit;
 use crate::write::claims::Claims;
-use crate::write::policy::{StreamPolicy, check_stamp};
+use crate::write::policy::{StreamPolicy, Writer, check_stamp};
 use crate::write::publish_batch::{PublishBatch, Records};
 use crate::write::publish_reply::PublishReply;
 use crate::write::spans::PartitionTracer;
@@ -119,6 +119,9 @@ impl Terms<'_> {
             reply.answer(Err(refusal));
             return None;
         }
+        // A copy brings the stamp that it has in its log.
+        let is_copy = matches!(checked.writer, Writer::Inflow | Writer::Merge(_));
+        let stamp = if is_copy { batch.producer().and_then(stored_stamp) } else { stamp };
         // The leader sets this flag, if it compares the ids.
         batch.announce_message_ids(false);
         let ids = if self.compares_ids && batch.has_message_ids() { hashed_ids(&batch.open()) } else { Vec::new() };

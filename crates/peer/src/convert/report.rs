@@ -61,6 +61,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         start: lag.start.get(),
         end: lag.end.get(),
         behind_seconds: lag.behind_for.as_secs(),
+        skipped: lag.skipped,
     };
     let size = |KafkaGroupSize { id, member_count }| v1::KafkaGroupSize {
         id,
@@ -112,6 +113,7 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
             start: Offset::new(lag.start),
             end: Offset::new(lag.end),
             behind_for: Duration::from_secs(lag.behind_seconds),
+            skipped: lag.skipped,
         })
     };
     let size = |v1::KafkaGroupSize { id, member_count }| KafkaGroupSize { id, member_count: member_count as usize };

@@ -73,7 +73,7 @@ impl Producers {
         let mut starts = Vec::new();
         let mut known = BTreeSet::new();
         for _ in 0..cursor.u32()? {
-            let id = ProducerId::new(cursor.u64()?).ok().filter(|id| known.insert(*id))?;
+            let id = Some(ProducerId::stored(cursor.u64()?)).filter(|id| known.insert(*id))?;
             let (last_time, mut previous_end) = (cursor.time()?, Offset::ZERO);
             for _ in 0..cursor.u32().filter(|count| *count > 0)? {
                 let run = cursor.run().filter(|run| previous_end <= run.offset && run.end() <= end)?;

@@ -88,9 +88,10 @@ impl ProducerTable {
         Some(ProducerSummary { id, last_time: *last_time, runs: runs.iter().copied().collect() })
     }
 
-    /// All producers. The one that has published last comes first.
+    /// All producers. Merges come first, so that no limit drops them. Then comes the one that has published last.
     pub fn summaries(&self) -> impl Iterator<Item = ProducerSummary> {
-        self.by_last_use.values().rev().filter_map(|id| self.summary_of(*id))
+        let of_kind = |is_merge| self.by_last_use.values().rev().filter(move |id| id.is_merge() == is_merge);
+        of_kind(true).chain(of_kind(false)).filter_map(|id| self.summary_of(*id))
     }
 
     /// Forgets producers until the table takes at most `bytes`, if that is possible without a producer that may still
@@ -106,7 +107,7 @@ impl ProducerTable {
             && let Some((&end, &id)) = self.by_last_use.range(start..).next()
             && self.producers.get(&id).is_none_or(|producer| is_idle(producer.last_time, now))
         {
-            if is_spared(id) {
+            if is_spared(id) || id.is_merge() {
                 start = end.next();
             } else {
                 self.by_last_use.remove(&end);
@@ -160,13 +161,15 @@ impl ProducerTable {
         while self.forget_oldest_if(|time| newest.since(time) >= lifetime).is_some() {}
     }
 
-    /// Forgets the producer that has been silent longest, if the time of its last batch is due.
+    /// Forgets the producer that has been silent longest, if the time of its last batch is due. A merge is never
+    /// forgotten: after a long cut it would copy everything again.
     fn forget_oldest_if(&mut self, is_due: impl Fn(Timestamp) -> bool) -> Option<Producer> {
-        let oldest = self.by_last_use.first_entry()?;
-        if self.producers.get(oldest.get()).is_some_and(|producer| !is_due(producer.last_time)) {
+        let (&end, &id) = self.by_last_use.iter().find(|(_, id)| !id.is_merge())?;
+        if self.producers.get(&id).is_some_and(|producer| !is_due(producer.last_time)) {
             return None;
         }
-        self.producers.remove(&oldest.remove()).inspect(|producer| self.run_capacity -= producer.runs.capacity())
+        self.by_last_use.remove(&end);
+        self.producers.remove(&id).inspect(|producer| self.run_capacity -= producer.runs.capacity())
     }
 
     pub(super) fn truncate(&mut self, end: Offset) {

@@ -20,6 +20,10 @@ impl Registry {
         old.schemas.keys().copied().filter(differs).collect()
     }
 
+    pub(super) fn skip_ids(&self) -> Decision {
+        Decision::of([Fact::LastId(self.last_id.saturating_add(SKIPPED_IDS))], Outcome::Done)
+    }
+
     pub(super) fn restore(&self, old: &Self) -> Result<Decision, RegistryError> {
         if let Some(id) = self.differing_ids(old).first() {
             return Err(Code::NotPermitted.because(format_args!("the id {id} stands for another schema here")));

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tonic::body::Body;
 
 use super::field_count::Fields;
+use super::links::COPY_PATH;
 use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH};
 use super::queues::WORK_PATH;
 use super::read::READ_PATH;
@@ -25,7 +26,7 @@ enum Shape {
     Publishing,
     /// Messages leave for as long as the client wants. Once it runs, it counts in the limit of subscriptions.
     Subscription,
-    /// Both: a member of a queue.
+    /// Both: a member of a queue, or the link of another cluster.
     Working,
 }
 
@@ -34,7 +35,7 @@ impl Shape {
         match path {
             PUBLISH_ASYNC_PATH | APPEND_PATH => Self::Publishing,
             "/proto.API/Subscribe" | READ_PATH => Self::Subscription,
-            WORK_PATH => Self::Working,
+            WORK_PATH | COPY_PATH => Self::Working,
             _ => Self::Short,
         }
     }

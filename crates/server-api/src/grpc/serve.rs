@@ -20,6 +20,7 @@ use liftbridge_proto::v1::admin_server::AdminServer;
 use liftbridge_proto::v1::archive_server::ArchiveServer;
 use liftbridge_proto::v1::auth_server::AuthServer;
 use liftbridge_proto::v1::batches_server::BatchesServer;
+use liftbridge_proto::v1::links_server::LinksServer;
 use liftbridge_proto::v1::operations_server::OperationsServer;
 use liftbridge_proto::v1::producers_server::ProducersServer;
 use liftbridge_proto::v1::queues_server::QueuesServer;
@@ -102,6 +103,7 @@ impl GrpcServer {
         let queues = QueuesServer::new(service.clone()).max_decoding_message_size(QUEUES_REQUEST_BYTES_MAX);
         let schemas = SchemasServer::new(service.clone()).max_decoding_message_size(SCHEMAS_REQUEST_BYTES_MAX);
         let archive = ArchiveServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
+        let links = LinksServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
         let (health, health_service) = tonic_health::server::health_reporter();
         let health = Health(health);
@@ -109,7 +111,7 @@ impl GrpcServer {
         let services = Routes::new(api).add_service(admin).add_service(batches).add_service(health_service);
         let services = services.add_service(access).add_service(auth).add_service(producers).add_service(transactions);
         let services = services.add_service(operations).add_service(archive).add_service(queues);
-        let router = services.add_service(schemas).into_axum_router();
+        let router = services.add_service(schemas).add_service(links).into_axum_router();
         let router = router.route_service(PUBLISH_ASYNC_PATH, publish.clone()).route_service(APPEND_PATH, publish);
         let router = router.route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::Gate;
+use liftbridge_links::Links;
 use liftbridge_listener::Lifetime;
 use liftbridge_proto::api::api_server::Api;
 use liftbridge_proto::{THROTTLED_MS, api};
@@ -20,6 +21,7 @@ type Never<T> = futures_util::stream::Pending<Result<T, Status>>;
 #[derive(Clone, Debug)]
 pub(crate) struct ApiService {
     pub(super) broker: Broker,
+    pub(super) links: Arc<Links>,
     pub(super) gate: Gate,
     pub(super) inspector: Arc<Inspector>,
     /// Ends calls that would otherwise never end, and counts the calls that the server's stop waits for.
@@ -30,8 +32,14 @@ pub(crate) struct ApiService {
 
 impl ApiService {
     /// The calls for this broker.
-    pub(crate) fn new(broker: Broker, gate: Gate, inspector: Arc<Inspector>, lifetime: Lifetime) -> Self {
-        Self { broker, gate, inspector, lifetime, has_warned_of_size: Arc::default() }
+    pub(crate) fn new(
+        broker: Broker,
+        links: Arc<Links>,
+        gate: Gate,
+        inspector: Arc<Inspector>,
+        lifetime: Lifetime,
+    ) -> Self {
+        Self { broker, links, gate, inspector, lifetime, has_warned_of_size: Arc::default() }
     }
 
     /// The same calls for a caller that waits until `deadline`.

@@ -100,6 +100,7 @@ pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
         message_bytes_max: MESSAGE_BYTES_MAX,
         inspector: Inspector::detached(),
         gate: Gate::new(liftbridge_gate::GateConfig::default()),
+        links: crate::LinksConfig::default(),
         local_socket: None,
     };
     Server::bind(config).await.unwrap()

@@ -9,6 +9,7 @@ mod clients;
 mod clustering;
 mod declaration;
 mod kafka;
+mod links;
 mod logging;
 mod nats;
 mod operations;
@@ -43,6 +44,7 @@ pub(super) const TOPICS: &[Topic] = &[
     Topic { title: "NATS", keys: nats::KEYS },
     Topic { title: "Kafka", keys: kafka::KEYS },
     Topic { title: "Schemas", keys: schemas::KEYS },
+    Topic { title: "Links to other clusters", keys: links::KEYS },
     Topic { title: "Cursors, groups and activity", keys: own_streams::KEYS },
     Topic { title: "Audit log", keys: audit::KEYS },
 ];

@@ -175,7 +175,7 @@ impl Plan {
         if let Some(rename) = &self.request.rename {
             let name = rename.replace('%', old_name.as_str());
             definition.name = StreamName::new(&name).map_err(|error| Refused(format!("--as: {error}")))?;
-            super::schemas::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
+            liftbridge_types::SchemaSettings::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
             // On the old subject it would get a copy of every new message of the old stream.
             match Subject::new(&name) {
                 Ok(subject) => (definition.subject, definition.group) = (subject, None),

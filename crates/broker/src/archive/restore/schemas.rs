@@ -6,8 +6,8 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::SCHEMAS_LEVEL;
 use liftbridge_schemas::{Change, Code, Registry};
+use liftbridge_types::SchemaSettings;
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{SchemaCheck, SchemaSettings, TopicConfigs};
 
 use super::plan::{Plan, Planned};
 use super::positions::read_schemas;
@@ -104,17 +104,6 @@ fn differences(ids: &[i32]) -> Option<String> {
         let _ = write!(named, " and {more} more");
     }
     (!ids.is_empty()).then(|| format!("these ids differ in this cluster's registry: {named}"))
-}
-
-/// Lets a renamed stream keep its subjects. Under the new name the registry has none, so every publish would fail.
-pub(super) fn keep_subjects(configs: &mut TopicConfigs, old_name: &str) {
-    let SchemaSettings { value, key, .. } = SchemaSettings::of(configs);
-    for (config, part) in [(SchemaSettings::SUBJECT, value), (SchemaSettings::KEY_SUBJECT, key)] {
-        let subject = part.subject.replace('%', old_name);
-        if part.check != SchemaCheck::Off && SchemaSettings::check_config(config, &subject).is_ok() {
-            configs.set(config, &subject);
-        }
-    }
 }
 
 #[cfg(test)]

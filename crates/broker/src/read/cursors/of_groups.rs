@@ -122,7 +122,7 @@ impl CursorCalls<'_> {
     }
 
     /// Looks at the committed cursors in this partition of `__cursors`.
-    async fn look<T>(self, partition: PartitionId, look: impl Fn(&Cursors) -> T) -> Result<T, CursorError> {
+    pub(crate) async fn look<T>(self, partition: PartitionId, look: impl Fn(&Cursors) -> T) -> Result<T, CursorError> {
         if partition.get() as usize >= self.partition_count().await? {
             return Err(CursorError::NoStream);
         }

@@ -101,7 +101,7 @@ impl Cycle<'_> {
     }
 
     /// Treats the failure like that of an append. Returns the refusal for a message that was not accepted.
-    fn on_state_unreadable(&mut self, error: &AppendError) -> PublishError {
+    pub(super) fn on_state_unreadable(&mut self, error: &AppendError) -> PublishError {
         self.append();
         self.on_append_failed(error);
         self.carry_out();
@@ -117,7 +117,7 @@ impl Cycle<'_> {
     }
 
     /// Has the leader answer the proposal like its first copy, which begins at `offset`.
-    fn repeat(&mut self, proposal: Proposal, offset: Offset, duplicate: Duplicate) -> Option<Proposal> {
+    pub(super) fn repeat(&mut self, proposal: Proposal, offset: Offset, duplicate: Duplicate) -> Option<Proposal> {
         let Proposal { records, ack_policy, expected_offset, reply, permit, .. } = proposal;
         let (open, count) = (&mut *self.replica.open, u64::from(records.count()));
         let metrics = &open.context.server.metrics;

@@ -1,9 +1,13 @@
 //! Holds batches and markers against the transactions that this leader has joined.
 
+use std::sync::Arc;
+
 use liftbridge_commitlog::ProducerStamp;
+use liftbridge_types::Offset;
 
 use super::Cycle;
 use crate::errors::{PublishError, TransactionError};
+use crate::requests::{Acked, Duplicate};
 use crate::transactions::{Marker, Outcome};
 use crate::write::claims::Claims;
 use crate::write::proposal::Proposal;
@@ -26,9 +30,34 @@ impl Cycle<'_> {
     pub(super) fn propose_marker(&mut self, marker: &Marker, proposal: Proposal) {
         self.append();
         match self.refusal_after_failure().map_or_else(|| self.check_marker(marker), Err) {
+            // In a mirror, the marker would take the offset of a copy.
+            Ok(())
+                if self.policy.has_inflow()
+                    && self.replica.open.log.transaction_of(marker.producer.id.get()).is_none() =>
+            {
+                self.answer_without_marker(proposal);
+            }
             Ok(()) => self.offer(proposal),
             Err(refusal) => proposal.reply.answer(Err(refusal)),
         }
+    }
+
+    /// The answer waits for the commit of the log's end, where an earlier marker may be.
+    fn answer_without_marker(&mut self, proposal: Proposal) {
+        if let Some(last) = self.replica.open.log.log_end().previous() {
+            self.repeat(proposal, last, Duplicate::Stamp);
+            return;
+        }
+        let (route, at, copies) =
+            (Arc::clone(&self.replica.open.context.route), self.began_at, self.replica.copies(Offset::ZERO));
+        proposal.reply.answer(Ok(Acked {
+            route,
+            offset: Offset::ZERO,
+            received_at: at,
+            acked_at: at,
+            copies,
+            duplicate: None,
+        }));
     }
 
     fn check_marker(&self, marker: &Marker) -> Result<(), PublishError> {

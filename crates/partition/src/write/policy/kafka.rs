@@ -157,7 +157,9 @@ impl StreamPolicy {
 
     pub(super) fn refusal_of(&self, writer: Writer) -> Option<&'static str> {
         match (self.writer, writer) {
-            (Writer::Inflow, _) => Some("the topic is read-only: it is a mount, or is being restored or imported"),
+            (Writer::Inflow | Writer::Merge(_), _) => {
+                Some("the topic is read-only: it is a mount, mirrors another cluster, or is being restored or imported")
+            }
             (Writer::Mirror, Writer::Mirror) => None,
             (Writer::Mirror, _) => {
                 Some("the topic is a mirror: end that with `liftbridge-admin bridge --finish` before producing to it")

@@ -1,0 +1,17 @@
+//! The port to the links. They run above the broker, because they are clients of other clusters.
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use liftbridge_types::LinkedStream;
+
+/// The links on this server.
+pub trait LinkService: Send + Sync {
+    /// Answers the links on another server of this cluster.
+    fn answer(&self, question: Bytes) -> BoxFuture<'_, Bytes>;
+
+    /// The part of the status that this server knows.
+    fn status_here(&self) -> Vec<LinkedStream>;
+
+    /// The status of the whole cluster.
+    fn status(&self) -> BoxFuture<'_, Vec<LinkedStream>>;
+}

@@ -1,0 +1,221 @@
+//! What the links to other clusters need of a broker. They are the servers' own work, so no call here checks a right.
+
+mod positions;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, Stream};
+use liftbridge_schemas::Change;
+use liftbridge_types::{
+    AckPolicy, BrokerId, LinkedStream, Message, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
+    StreamSettings, Timestamp,
+};
+
+pub use self::positions::{PositionKind, Positions, QueueFacts};
+use crate::broker::LinkCalls;
+use crate::errors::LinkError;
+use crate::inflows::{Copier, set_inflow};
+use crate::link_service::LinkService;
+use crate::node::Node;
+use crate::peers::calls::AskLinks;
+use crate::read::{LedPartition, NotLed};
+use crate::reports::CommittedRanges;
+use crate::requests::{Fetch, FetchError, Fetched};
+use crate::schemas::ChangeSchemas;
+use crate::streams::Inflow;
+
+/// How long this server may need to carry out a change that another one has committed.
+const CATCHING_UP_PATIENCE: Duration = Duration::from_secs(5);
+
+impl LinkCalls<'_> {
+    /// Connects the links on this server. Only the first call counts.
+    pub fn serve(self, service: Weak<dyn LinkService>) {
+        let _ = self.node.links.set(service);
+    }
+
+    /// Looks at what the cluster has agreed on. `look` must not call the broker.
+    pub fn state<T>(self, look: impl FnOnce(&ClusterState) -> T) -> T {
+        look(&self.node.member.metadata.state())
+    }
+
+    /// The index up to which this server and its partitions follow the agreed state.
+    pub fn version(self) -> u64 {
+        self.node.member.agreement.carried_out().get()
+    }
+
+    /// Waits for a higher [version](Self::version). `None` if the server is stopping.
+    pub async fn version_after(self, version: u64) -> Option<u64> {
+        self.node.member.agreement.carried_out_after(LogIndex::new(version)).await.map(LogIndex::get)
+    }
+
+    /// Whether this server is the controller.
+    pub fn is_controller(self) -> bool {
+        self.node.member.standing.borrow().part == Part::Controller
+    }
+
+    /// The time of this server.
+    pub fn now(self) -> Timestamp {
+        self.node.replicas.clock.now()
+    }
+
+    /// The settings that these overrides give on this server.
+    pub fn applied(self, overrides: &SettingOverrides) -> StreamSettings {
+        self.node.replicas.stream_defaults.with_overrides(overrides)
+    }
+
+    /// Whether streams can be encrypted here.
+    pub fn has_master_key(self) -> bool {
+        !self.node.replicas.host.keys().is_empty()
+    }
+
+    /// The setting `schemas.registry`.
+    pub fn schema_registry(self) -> String {
+        self.node.schemas.config.source.name().to_owned()
+    }
+
+    /// Checks that all servers know links.
+    ///
+    /// # Errors
+    /// When one is too old.
+    pub fn check_level(self) -> Result<(), LinkError> {
+        Ok(self.broker.check_level(LINKS_LEVEL)?)
+    }
+
+    /// Commits a command, and waits until this server has carried it out.
+    ///
+    /// # Errors
+    /// See [`LinkError`]. After `Stale`, this server has usually heard of the other change.
+    pub async fn commit(self, command: impl Into<Command>) -> Result<(), LinkError> {
+        self.check_level()?;
+        let (agreement, before) = (&self.node.member.agreement, self.version());
+        let outcome = agreement.reach(command.into()).await.map_err(LinkError::from);
+        if outcome == Err(LinkError::Stale) {
+            agreement.catch_up_to(LogIndex::new(before + 1), CATCHING_UP_PATIENCE).await;
+        }
+        outcome
+    }
+
+    /// Changes settings so that only a link writes to their stream, or so that publishers do again.
+    pub fn set_mirror(self, settings: &mut SettingOverrides, is_mirror: bool) {
+        set_inflow(&mut settings.topic_configs, is_mirror.then_some(Inflow::Link));
+    }
+
+    /// A partition that is led here.
+    ///
+    /// # Errors
+    /// See [`NotLed`].
+    pub fn led(self, stream: &StreamName, id: StreamId, partition: PartitionId) -> Result<LedPartition, NotLed> {
+        let led = self.broker.reading().led(&Authorized::internal(()), stream.as_str(), partition.to_wire())?;
+        (led.id().0 == id).then_some(led).ok_or(NotLed::NotFound)
+    }
+
+    /// The way into such a partition.
+    ///
+    /// # Errors
+    /// When it is gone.
+    pub async fn copier(self, stream: &StreamName, id: StreamId, partition: PartitionId) -> Result<Copier, LinkError> {
+        let copier = Copier::of(self.broker, stream, partition).await.map_err(LinkError::unavailable)?;
+        self.broker.agreed(stream.as_str()).filter(|it| it.id == id).map(|_| copier).ok_or(LinkError::Stale)
+    }
+
+    /// The committed messages of partitions, as far as their leaders answer.
+    pub async fn committed(self, partitions: BTreeSet<(StreamId, PartitionId)>) -> CommittedRanges {
+        self.node.ask_committed(partitions).await
+    }
+
+    /// Reads a partition once, at whichever server leads it.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn fetch(self, fetch: Fetch) -> Result<Fetched, FetchError> {
+        self.broker.reading().fetch(Authorized::internal(fetch)).await
+    }
+
+    /// Publishes messages in their order, and waits until they are committed.
+    ///
+    /// # Errors
+    /// When one is not.
+    pub async fn publish(self, stream: &str, partition: PartitionId, messages: Vec<Message>) -> Result<(), LinkError> {
+        let mut outcomes = Vec::new();
+        for message in messages {
+            let (reply, outcome) = liftbridge_partition::PublishReply::one();
+            let request =
+                liftbridge_partition::Publish::new(stream.into(), partition.to_wire(), message, AckPolicy::All);
+            let request = liftbridge_partition::Publish { is_from_server: true, ..request };
+            self.broker.publishing().publish(Authorized::internal(request), reply).await;
+            outcomes.push(outcome);
+        }
+        for outcome in outcomes {
+            outcome.await.map_err(LinkError::unavailable)?.map_err(LinkError::unavailable)?;
+        }
+        Ok(())
+    }
+
+    /// The stream `__schemas`. It is created if necessary.
+    ///
+    /// # Errors
+    /// When the cluster's own registry is not in use.
+    pub async fn schemas_stream(self) -> Result<Arc<Stream>, LinkError> {
+        self.broker.schemas().check_internal().map_err(|error| LinkError::Refused(error.text))?;
+        self.broker.schemas().make_stream().await.map_err(LinkError::Unavailable)
+    }
+
+    /// Skips the ids that the source of the registry may have given out last.
+    ///
+    /// # Errors
+    /// When the registry does not answer.
+    pub async fn skip_schema_ids(self) -> Result<(), LinkError> {
+        let request = ChangeSchemas { change: Change::SkipIds, only_managers_register: false };
+        self.broker.schemas().change(Authorized::internal(request)).await.map(drop).map_err(LinkError::unavailable)
+    }
+
+    /// Asks the links on these servers. An answer is `None` if its server gives none.
+    pub async fn ask(self, servers: &BTreeSet<BrokerId>, question: Bytes) -> Vec<Option<Bytes>> {
+        let ask = async |id| self.node.member.ask(id, AskLinks(question.clone())).await.ok().flatten();
+        join_all(Vec::from_iter(servers.iter().map(ask))).await
+    }
+
+    pub(crate) async fn answer_here(self, question: Bytes) -> Option<Bytes> {
+        Some(self.node.link_service()?.answer(question).await)
+    }
+
+    /// How the linked streams of the cluster are doing.
+    pub async fn status(self, _request: &Authorized<()>) -> Vec<LinkedStream> {
+        let Some(service) = self.node.link_service() else { return Vec::new() };
+        service.status().await
+    }
+
+    /// Where a reader at `offset` goes on. That is another offset only in a gap that a takeover has left.
+    pub fn past_gap(self, stream: &str, partition: PartitionId, offset: Offset) -> Offset {
+        let pass = |offset, gap: &std::ops::Range<Offset>| if gap.contains(&offset) { gap.end } else { offset };
+        self.state(|state| state.links().gaps(stream, partition).iter().fold(offset, pass))
+    }
+}
+
+impl Node {
+    fn link_service(&self) -> Option<Arc<dyn LinkService>> {
+        self.links.get()?.upgrade()
+    }
+
+    /// The linked streams as far as this server knows them.
+    pub(crate) fn linked_streams(&self) -> Vec<LinkedStream> {
+        self.link_service().map(|service| service.status_here()).unwrap_or_default()
+    }
+
+    /// What operators should know about links. It names no stream, because they may not see all.
+    pub(crate) fn link_trouble(&self) -> Option<String> {
+        let degraded = self.linked_streams().into_iter().filter(|it| it.is_degraded);
+        let states = BTreeSet::from_iter(degraded.map(|it| format!("`{}` is {}", it.link, it.state)));
+        (!states.is_empty()).then(|| {
+            format!(
+                "links need attention, see `links status`: {}",
+                Vec::from_iter(states.into_iter().take(8)).join(", ")
+            )
+        })
+    }
+}

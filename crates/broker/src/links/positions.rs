@@ -1,0 +1,233 @@
+//! The positions of groups, cursors and queues, in one form for a link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use liftbridge_auth::Authorized;
+use liftbridge_commitlog::kafka_offset;
+use liftbridge_groups::cursors::{CursorName, Cursors, SetCursor};
+use liftbridge_groups::kafka::{Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
+use liftbridge_metadata_raft::{Queue, QueuedStream, Stream};
+use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, group_of_cursor};
+
+use crate::broker::LinkCalls;
+use crate::errors::LinkError;
+use crate::streams::CURSORS;
+
+/// So many positions are on their way at once.
+const STORED_TOGETHER: usize = 256;
+const COORDINATOR_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Who keeps a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PositionKind {
+    /// A cursor. Liftbridge's own groups have cursors, too.
+    Cursor,
+    /// A group of Kafka's clients.
+    Kafka,
+    /// A queue. Its position is its oldest open message.
+    Queue,
+}
+
+/// One group, cursor or queue in one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Positions {
+    /// Its kind.
+    pub kind: PositionKind,
+    /// Its name.
+    pub name: String,
+    /// The stream.
+    pub stream: String,
+    /// By partition, with the meaning that the kind gives them.
+    pub offsets: BTreeMap<u32, i64>,
+    /// Whether clients are at work.
+    pub has_members: bool,
+    /// Only for a queue.
+    pub queue: QueueFacts,
+}
+
+/// What a link has to know of a queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueFacts {
+    /// What was set.
+    pub settings: BTreeMap<String, String>,
+    /// See [`Queue::is_share_group`].
+    pub is_share_group: bool,
+    /// See [`Queue::has_kafka_defaults`].
+    pub has_kafka_defaults: bool,
+    /// Whether it has given messages of the stream.
+    pub has_worked: bool,
+}
+
+impl LinkCalls<'_> {
+    /// The servers that keep cursors, or Kafka's groups.
+    ///
+    /// # Errors
+    /// When some have no server now.
+    pub fn keepers_of_positions(self) -> Result<BTreeSet<BrokerId>, LinkError> {
+        let tables = [CURSORS.name, KAFKA_GROUPS].into_iter().filter(|name| self.broker.is_servers_stream(name));
+        let tables = Vec::from_iter(tables.filter_map(|name| self.broker.agreed(name)));
+        let leaders = tables.iter().flat_map(|table| &table.partitions).map(|partition| partition.leader.clone());
+        leaders
+            .collect::<Option<_>>()
+            .ok_or_else(|| LinkError::unavailable("the positions of some groups have no leader"))
+    }
+
+    /// The positions in these streams that this server keeps. Queues are not among them.
+    ///
+    /// # Errors
+    /// When it cannot read them all now.
+    pub async fn kept_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
+        let local = &self.node.replicas.streams;
+        let id_of = |name: &str| local.get(name).filter(|_| streams.contains(name)).map(|stream| stream.id);
+        let (mut all, cursors) = (Vec::new(), self.broker.agreed(CURSORS.name));
+        let partitions = cursors.iter().flat_map(|table| table.numbered_partitions());
+        let led =
+            Vec::from_iter(partitions.filter(|(_, it)| it.leader.as_ref() == Some(self.broker.id())).map(|(id, _)| id));
+        for partition in led {
+            let found =
+                self.broker.cursors().look(partition, |it: &Cursors| Vec::from_iter(it.in_streams(id_of))).await;
+            for (CursorName { cursor, stream, partition }, position) in found.map_err(LinkError::unavailable)? {
+                let has_members =
+                    group_of_cursor(&cursor).is_some_and(|id| self.state(|it| it.groups().get(id).is_some()));
+                let (offsets, queue) = ([(partition.cast_unsigned(), position)].into(), QueueFacts::default());
+                all.push(Positions { kind: PositionKind::Cursor, name: cursor, stream, offsets, has_members, queue });
+            }
+        }
+        for partition in self.broker.kafka().led_group_partitions() {
+            let shard = self.broker.kafka().groups_in(partition).await.map_err(LinkError::unavailable)?;
+            let found = shard.with(|it: &mut Groups| Vec::from_iter(it.iter().map(|group| group.details(id_of)))).await;
+            for KafkaGroup { id, member_count, view, .. } in found.map_err(LinkError::unavailable)? {
+                all.extend(view.streams().into_iter().filter(|name| streams.contains(*name)).map(|stream| {
+                    let offsets = view.positions.get(stream).into_iter().flatten();
+                    Positions {
+                        kind: PositionKind::Kafka,
+                        name: id.clone(),
+                        stream: stream.to_owned(),
+                        offsets: offsets.map(|(partition, offset)| (partition.cast_unsigned(), *offset)).collect(),
+                        has_members: member_count > 0,
+                        queue: QueueFacts::default(),
+                    }
+                }));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The positions of the queues in these streams. One that takes reports has none: its subscribers keep theirs.
+    ///
+    /// # Errors
+    /// When their states cannot be read.
+    pub async fn queue_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
+        let (mut all, mut queues) = (Vec::new(), self.broker.queues().all());
+        queues.retain(|it| !it.settings().reports && it.streams.keys().any(|name| streams.contains(name.as_str())));
+        for queue in queues {
+            let described = self.broker.queues().describe(&Authorized::internal(()), queue).await;
+            let crate::queues::DescribedQueue { queue, members, partitions, .. } =
+                described.map_err(LinkError::unavailable)?;
+            let by_stream = partitions.chunk_by(|one, next| one.stream == next.stream);
+            all.extend(by_stream.filter(|own| streams.contains(own[0].stream.as_str())).map(|own| {
+                Positions {
+                    kind: PositionKind::Queue,
+                    name: queue.name.to_string(),
+                    stream: own[0].stream.to_string(),
+                    offsets: own
+                        .iter()
+                        .map(|it| (it.progress.head.id.place.partition.get(), kafka_offset(it.progress.oldest)))
+                        .collect(),
+                    has_members: !members.is_empty(),
+                    queue: QueueFacts {
+                        settings: queue.texts().clone(),
+                        is_share_group: queue.is_share_group,
+                        has_kafka_defaults: queue.has_kafka_defaults(),
+                        has_worked: own.iter().any(|it| it.progress.head.totals.given > 0),
+                    },
+                }
+            }));
+        }
+        Ok(all)
+    }
+
+    /// Stores positions in `stream`. A queue needs those of all partitions, and begins anew there.
+    ///
+    /// # Errors
+    /// When the group has members, or its keeper does not answer.
+    pub async fn store_positions(self, stream: &Stream, positions: Positions) -> Result<(), LinkError> {
+        let Positions { kind, name, offsets, queue, .. } = positions;
+        let placed = Vec::from_iter(offsets.iter().map(|(partition, offset)| (partition.cast_signed(), *offset)));
+        match kind {
+            PositionKind::Cursor => {
+                let set = |(partition, position)| {
+                    let name =
+                        CursorName { cursor: name.clone(), stream: stream.name.to_string(), partition }.checked();
+                    async move {
+                        let name = name.map_err(LinkError::unavailable)?;
+                        let (member, connection_id, owner, transaction) = Default::default();
+                        let stream = Some(stream.id);
+                        let set = SetCursor {
+                            name,
+                            position,
+                            stream,
+                            reset: true,
+                            member,
+                            connection_id,
+                            owner,
+                            transaction,
+                        };
+                        self.broker
+                            .cursors()
+                            .set_cursor(Authorized::internal(set))
+                            .await
+                            .map_err(LinkError::unavailable)
+                    }
+                };
+                stream::iter(placed).map(set).buffer_unordered(STORED_TOGETHER).try_collect().await
+            }
+            PositionKind::Kafka => self.store_for_kafka(stream, &name, &placed).await.map_err(LinkError::unavailable),
+            PositionKind::Queue => self.store_for_queue(stream, &name, &offsets, queue).await,
+        }
+    }
+
+    async fn store_for_kafka(
+        self,
+        stream: &Stream,
+        group: &str,
+        offsets: &[(i32, i64)],
+    ) -> Result<(), crate::KafkaGroupsError> {
+        let groups_partition = partition_of_kafka_group(group, &*self.broker.kafka().make_groups_stream().await?);
+        for some in offsets.chunks(STORED_TOGETHER) {
+            let changes = Vec::from_iter(some.iter().map(|&(partition, offset)| KafkaOffsetChange {
+                group: group.to_owned(),
+                stream: stream.name.to_string(),
+                stream_id: stream.id,
+                partition,
+                offset: Some(offset),
+                metadata: String::new(),
+            }));
+            let changes = KafkaOffsetChanges { groups_partition, is_restored: false, changes, owner: None };
+            self.broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await?;
+        }
+        Ok(())
+    }
+
+    async fn store_for_queue(
+        self,
+        stream: &Stream,
+        name: &str,
+        offsets: &BTreeMap<u32, i64>,
+        facts: QueueFacts,
+    ) -> Result<(), LinkError> {
+        let (queues, id) = (self.broker.queues(), GroupId::new(name).map_err(LinkError::unavailable)?);
+        queues.make_store().await.map_err(LinkError::unavailable)?;
+        let mut queue =
+            queues.known(name).as_deref().cloned().unwrap_or_else(|| Queue::new(id, None, facts.has_kafka_defaults));
+        queue.set_texts(facts.settings).map_err(LinkError::unavailable)?;
+        queue.is_share_group |= facts.is_share_group;
+        let start = |id: u32| Offset::new(offsets.get(&id).map_or(0, |offset| offset.unsigned_abs()));
+        let mut starts = Vec::from_iter(stream.numbered_partitions().map(|(id, _)| start(id.get())));
+        while starts.pop_if(|start| *start == Offset::ZERO).is_some() {}
+        queue.streams.insert(stream.name.clone(), QueuedStream { generation: 0, stream_id: stream.id, starts });
+        queues.commit(queue).await.map_err(LinkError::unavailable)?.map(drop).ok_or(LinkError::Stale)
+    }
+}

@@ -1,0 +1,215 @@
+//! Links to other clusters, as an operator of the cluster that stores changes and watches them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use liftbridge_access_wire::Wire;
+use liftbridge_auth::{Member, Rule};
+use liftbridge_proto::v1::change_link_request::Change;
+use liftbridge_proto::v1::{self, LinkedStreamStatus};
+use liftbridge_types::{LinkedStream, Offset, Timestamp};
+
+use crate::client::Client;
+use crate::cluster::LinksClient;
+use crate::error::CallError;
+
+/// The calls about links. Each fails when the server refuses, or none answers.
+#[derive(Clone, Debug)]
+pub struct Links(Client);
+
+/// How to reach another cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkTarget {
+    /// Some of its servers, as `HOST:PORT`.
+    pub servers: Vec<String>,
+    /// Addresses that replace the advertised ones, by the id of the server.
+    pub routes: BTreeMap<String, String>,
+    /// Whether the link goes without TLS outside of loopback.
+    pub is_plaintext: bool,
+    /// For each server of this cluster; 0 = no limit.
+    pub bytes_per_second: u64,
+}
+
+/// Which streams a link copies, and how.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkOptions {
+    /// Their names in the source. `*` stands for any text.
+    pub pattern: String,
+    /// The name here, with `%` for the name there. Empty = the same.
+    pub rename: String,
+    /// Patterns of the groups, cursors and queues whose positions a mirror gets. None = all.
+    pub groups: Vec<String>,
+    /// Settings that do not follow the source.
+    pub own_settings: Vec<String>,
+    /// Whether the copy waits for [`LinkChange::Accept`] when the source has lost messages.
+    pub stops_at_gap: bool,
+    /// Whether an encrypted stream may be stored here without encryption.
+    pub is_unencrypted: bool,
+    /// Whether a stream with a schema check is copied although the clusters have two registries.
+    pub ignores_schemas: bool,
+    /// For a merge: `all`, `latest` or `report`. Empty = `latest` with compaction, else `all`.
+    pub conflicts: String,
+    /// Of the streams that the link creates; 0 = up to three.
+    pub replicas: u32,
+}
+
+/// A change of a link or, from `Takeover` on, of the streams that fit a pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkChange {
+    /// Adds the link, or gives it a new address.
+    Add(LinkTarget),
+    /// Removes one pattern, or the whole link.
+    Remove(Option<String>),
+    /// Mirrors streams, also later ones.
+    Mirror(LinkOptions),
+    /// Merges streams, also later ones.
+    Merge(LinkOptions),
+    /// Begins to open mirrors without their source. `None` skips the usual number of offsets.
+    Takeover(Option<u64>),
+    /// Begins to make mirrors the sources. A switch that takes longer than this is given up.
+    Switch(Duration),
+    /// Makes streams mirrors of the cluster that has taken them over.
+    Rejoin,
+    /// Goes on after missed messages, a parted merge, or a wrong clock.
+    Accept,
+    /// Deletes mirrors, and copies them anew.
+    Reset,
+    /// Only lists the messages that a takeover has left behind.
+    ListStrays,
+    /// Sends them to the present source.
+    PublishStrays,
+}
+
+/// What a change has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkChanged {
+    /// For people.
+    pub lines: Vec<String>,
+    /// The streams to which a change from [`LinkChange::Takeover`] on applies.
+    pub streams: Vec<String>,
+}
+
+/// What a source allows on the linked streams and their groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkRules {
+    /// Its rules. Those that this client cannot read are left out.
+    pub rules: Vec<Rule>,
+    /// The roles that they name, with their members.
+    pub roles: BTreeMap<String, Vec<Member>>,
+}
+
+impl Client {
+    /// The calls about links to other clusters.
+    pub fn links(&self) -> Links {
+        Links(self.clone())
+    }
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
+impl Links {
+    /// Carries out a change. [`Self::status`] shows when a switch or a takeover has ended.
+    pub async fn change(&self, name: &str, change: LinkChange) -> Result<LinkChanged, CallError> {
+        self.send(name, change, false).await
+    }
+
+    /// What a takeover of these streams would lose.
+    pub async fn plan_takeover(&self, pattern: &str) -> Result<LinkChanged, CallError> {
+        self.send(pattern, LinkChange::Takeover(None), true).await
+    }
+
+    /// What a reset of these streams would delete.
+    pub async fn plan_reset(&self, pattern: &str) -> Result<LinkChanged, CallError> {
+        self.send(pattern, LinkChange::Reset, true).await
+    }
+
+    async fn send(&self, name: &str, change: LinkChange, is_trial: bool) -> Result<LinkChanged, CallError> {
+        let request = v1::ChangeLinkRequest { name: name.to_owned(), is_trial, change: Some(change_to_wire(change)) };
+        let call = |mut it: LinksClient, request| async move { it.change_link(request).await };
+        let (v1::ChangeLinkResponse { lines, streams }, _) = self.0.router().call_any(request, call).await?;
+        Ok(LinkChanged { lines, streams })
+    }
+
+    /// How each link and each linked stream is doing.
+    pub async fn status(&self) -> Result<Vec<LinkedStream>, CallError> {
+        let call = |mut it: LinksClient, request| async move { it.link_status(request).await };
+        let (answer, _) = self.0.router().call_any(v1::LinkStatusRequest {}, call).await?;
+        Ok(answer.streams.into_iter().map(status_from_wire).collect())
+    }
+
+    /// The offsets that takeovers have skipped in a stream, by partition.
+    pub async fn gaps(&self, stream: &str) -> Result<BTreeMap<u32, Vec<Range<Offset>>>, CallError> {
+        let request = v1::DescribeSourceRequest { patterns: vec![stream.to_owned()], known_version: 0 };
+        let call = |mut it: LinksClient, request| async move { it.describe(request).await };
+        let (streams, mut gaps) =
+            (self.0.router().call_any(request, call).await?.0.streams, BTreeMap::<_, Vec<_>>::new());
+        for gap in streams.into_iter().filter(|it| it.name == stream).flat_map(|it| it.gaps) {
+            gaps.entry(gap.partition).or_default().push(Offset::new(gap.start)..Offset::new(gap.end));
+        }
+        Ok(gaps)
+    }
+
+    /// Asks the source of a link for its rules.
+    pub async fn rules(&self, link: &str) -> Result<LinkRules, CallError> {
+        let call = |mut it: LinksClient, request| async move { it.link_rules(request).await };
+        let (answer, _) = self.0.router().call_any(v1::LinkRulesRequest { link: link.to_owned() }, call).await?;
+        let roles =
+            answer.roles.into_iter().map(|it| (it.name, it.members.iter().filter_map(|it| it.parse().ok()).collect()));
+        Ok(LinkRules {
+            rules: answer.rules.into_iter().filter_map(|it| Rule::from_wire(it).ok()).collect(),
+            roles: roles.collect(),
+        })
+    }
+}
+
+fn change_to_wire(change: LinkChange) -> Change {
+    let pattern = |it: LinkOptions| v1::LinkPattern {
+        pattern: it.pattern,
+        rename: it.rename,
+        groups: it.groups,
+        own_settings: it.own_settings,
+        stops_at_gap: it.stops_at_gap,
+        is_unencrypted: it.is_unencrypted,
+        ignores_schemas: it.ignores_schemas,
+        conflicts: it.conflicts,
+        replicas: it.replicas,
+        since: 0,
+    };
+    match change {
+        LinkChange::Add(LinkTarget { servers, routes, is_plaintext, bytes_per_second }) => {
+            Change::Add(v1::LinkAddress {
+                servers,
+                routes: routes.into_iter().collect(),
+                is_plaintext,
+                bytes_per_second,
+            })
+        }
+        LinkChange::Remove(pattern) => Change::Remove(pattern.unwrap_or_default()),
+        LinkChange::Mirror(options) => Change::Mirror(pattern(options)),
+        LinkChange::Merge(options) => Change::Merge(pattern(options)),
+        LinkChange::Takeover(skip_offsets) => Change::Takeover(v1::TakeoverTerms { skip_offsets }),
+        LinkChange::Switch(within) => Change::SwitchWithinMs(u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
+        LinkChange::Rejoin => Change::Rejoin(true),
+        LinkChange::Accept => Change::Accept(true),
+        LinkChange::Reset => Change::Reset(true),
+        LinkChange::ListStrays => Change::Strays(false),
+        LinkChange::PublishStrays => Change::Strays(true),
+    }
+}
+
+/// For the servers of a cluster.
+pub fn status_from_wire(wire: LinkedStreamStatus) -> LinkedStream {
+    let mut it = LinkedStream::default();
+    (it.link, it.stream, it.kind, it.state, it.detail) = (wire.link, wire.stream, wire.kind, wire.state, wire.detail);
+    (it.since, it.is_degraded, it.notes) = (Timestamp::from_nanos(wire.since), wire.is_degraded, wire.notes);
+    (it.lag, it.worst_lag) = (Duration::from_millis(wire.lag_ms), Duration::from_millis(wire.worst_lag_ms));
+    (it.lag_messages, it.bytes_per_second, it.copied_bytes) =
+        (wire.lag_messages, wire.bytes_per_second, wire.copied_bytes);
+    (it.missed_offsets, it.conflicts, it.restarts) = (wire.missed_offsets, wire.conflicts, wire.restarts);
+    it
+}

@@ -1,0 +1,190 @@
+//! Batches for a log that merges the messages of another one. They get new offsets and times, and a header that says
+//! where they come from.
+//!
+//! Their stamp says how far the merge has come: the epoch times 2^31, plus the last sequence, is the offset that the
+//! last record has in the other log.
+
+use bytes::Bytes;
+use liftbridge_types::{Compression, Header, ORIGIN_HEADER, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+use super::{EncodedBatch, KafkaRules};
+use crate::batch::{BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, BatchRole, ProducerStamp};
+use crate::kafka::{KafkaHead, KafkaWriter};
+use crate::record::Record;
+
+const SEQUENCES: u64 = 1 << 31;
+/// Records of small batches are joined up to this size.
+const JOINED_BYTES_TARGET: usize = 512 * 1024;
+
+/// The offset in the other log that a merged record with this epoch and sequence has.
+pub fn merged_offset(epoch: u16, sequence: u32) -> Offset {
+    Offset::new(u64::from(epoch) * SEQUENCES + u64::from(sequence))
+}
+
+impl Batch {
+    /// Whether its records were merged from another log.
+    pub fn is_merged(&self) -> bool {
+        self.header().producer.is_some_and(|stamp| ProducerId::stored(stamp.id).is_merge())
+    }
+}
+
+/// Turns the batches of one other log into merged ones.
+#[derive(Debug)]
+pub struct MergeWriter {
+    producer: ProducerId,
+    now: Timestamp,
+    /// Whether an expired record still has to delete its key.
+    is_compacted: bool,
+    builder: BatchBuilder,
+    /// The offset there of the last record that was taken.
+    last: Offset,
+    done: Vec<EncodedBatch>,
+}
+
+impl MergeWriter {
+    /// A time to live is shortened by what has passed until `now`.
+    pub fn new(producer: ProducerId, now: Timestamp, is_compacted: bool) -> Self {
+        Self { producer, now, is_compacted, builder: BatchBuilder::new(), last: Offset::ZERO, done: Vec::new() }
+    }
+
+    /// Adds the records from `start` on for which `origin_of` gives the value of the header.
+    ///
+    /// # Errors
+    /// When a record is malformed, or has no room for one more header.
+    pub fn add(
+        &mut self,
+        batch: &Batch,
+        start: Offset,
+        mut origin_of: impl FnMut(&Record) -> Option<Bytes>,
+    ) -> Result<(), BatchError> {
+        let mut start = start.max(batch.header().base_offset);
+        while let end = Offset::new((start.get() / SEQUENCES + 1) * SEQUENCES)
+            && let Some(part) = batch.part(&(start..end))?
+        {
+            let is_full = self.builder.bytes() >= JOINED_BYTES_TARGET;
+            let compression = Compression::of(batch.codec());
+            let is_alike = !part.header().is_kafka && compression == self.builder.compression();
+            if is_full || !is_alike || start.get() / SEQUENCES != self.last.get() / SEQUENCES {
+                self.close()?;
+            }
+            self.builder.compress_with(compression);
+            if part.header().is_kafka {
+                self.add_kafka(&part, &mut origin_of)
+            } else {
+                self.add_own(&part, &mut origin_of)
+            }?;
+            start = end;
+        }
+        Ok(())
+    }
+
+    /// The batches, in their order.
+    ///
+    /// # Errors
+    /// When the offsets of the other log are too high for a stamp.
+    pub fn finish(mut self) -> Result<Vec<EncodedBatch>, BatchError> {
+        self.close().map(|()| self.done)
+    }
+
+    fn add_own(
+        &mut self,
+        batch: &Batch,
+        origin_of: &mut impl FnMut(&Record) -> Option<Bytes>,
+    ) -> Result<(), BatchError> {
+        for record in batch.records() {
+            let mut record = record?;
+            let Some(origin) = origin_of(&record) else { continue };
+            if self.is_compacted && record.is_expired(self.now) {
+                record.value.clear();
+            }
+            let Some(Record { offset, key, value, mut headers, .. }) = record.to_store_anew(self.now) else { continue };
+            headers.retain(|header| header.name != ORIGIN_HEADER);
+            headers.push(Header { name: ORIGIN_HEADER.into(), value: origin });
+            let pushed = self.builder.push(key.as_deref(), &value, &headers);
+            pushed.map_err(|_| BatchError::Unsupported { feature: "a message without room for its origin" })?;
+            self.last = offset;
+        }
+        Ok(())
+    }
+
+    /// It stays a Kafka section, so null values and the producer's times stay.
+    fn add_kafka(
+        &mut self,
+        batch: &Batch,
+        origin_of: &mut impl FnMut(&Record) -> Option<Bytes>,
+    ) -> Result<(), BatchError> {
+        let origins = batch.records().map(|record| record.map(|it| origin_of(&it))).collect::<Result<Vec<_>, _>>()?;
+        let (mut writer, name) = (KafkaWriter::default(), ORIGIN_HEADER.as_bytes());
+        batch.kafka_records()?.visit(|index, record| {
+            if let Some(Some(origin)) = origins.get(index as usize) {
+                let headers = Vec::from_iter(record.headers().filter(|(it, _)| *it != name));
+                let headers = headers.into_iter().chain([(name, Some(&origin[..]))]);
+                writer.push((writer.record_count(), record.time), (record.key, record.value), headers);
+                self.last = batch.header().base_offset.plus(record.offset_delta.into());
+            }
+            Ok(())
+        })?;
+        let Some(last_offset_delta) = writer.record_count().checked_sub(1) else { return Ok(()) };
+        let head = KafkaHead { last_offset_delta, producer: None, ..*batch.kafka_section()?.head() };
+        let (message_bytes_max, times) = (BATCH_BYTES_MAX as usize / 2, i64::MIN..=i64::MAX);
+        let rules = KafkaRules { message_bytes_max, needs_keys: false, times, append_time: None, is_copy: true };
+        self.stamp(EncodedBatch::of_kafka(&writer.finish(0, 0, head), &rules)?)
+    }
+
+    fn close(&mut self) -> Result<(), BatchError> {
+        let Some(bytes) = self.builder.encode() else { return Ok(()) };
+        self.stamp(EncodedBatch::unchecked(BatchHeader::unverified(&bytes)?, bytes.into()))
+    }
+
+    fn stamp(&mut self, mut batch: EncodedBatch) -> Result<(), BatchError> {
+        let epoch = u16::try_from(self.last.get() / SEQUENCES).ok().filter(|it| *it <= ProducerEpoch::MAX.get());
+        let epoch = epoch.ok_or(BatchError::Field { field: "offset for a merge", value: self.last.get() })?;
+        let base_sequence = (self.last.get() % SEQUENCES) as u32 - batch.header.last_offset_delta;
+        batch.header.producer = Some(ProducerStamp { id: self.producer.get(), epoch, base_sequence });
+        batch.header.encode_into(&mut batch.bytes, BatchRole::Plain);
+        self.done.push(batch);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{LeaderEpoch, TIME_TO_LIVE_HEADER};
+
+    use super::*;
+    use crate::batch::Standing;
+
+    fn source(base: u64, headers: &[Header]) -> Batch {
+        let mut builder = BatchBuilder::new();
+        (0..4).for_each(|key| builder.push(Some(&[key]), b"value", headers).unwrap());
+        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(1), Timestamp::EPOCH, Standing::default());
+        Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
+    }
+
+    fn merged(batch: &Batch, is_compacted: bool, left_out: u8) -> Vec<EncodedBatch> {
+        let mut writer = MergeWriter::new(ProducerId::stored(1 << 63), Timestamp::from_nanos(1 << 40), is_compacted);
+        writer.add(batch, Offset::ZERO, |it| (it.key.as_deref() != Some(&[left_out])).then(|| "there".into())).unwrap();
+        writer.finish().unwrap()
+    }
+
+    #[test]
+    fn each_stamp_names_the_last_offset_of_the_other_log_also_across_an_epoch() {
+        let last = |batch: &EncodedBatch| {
+            let stamp = batch.producer().unwrap();
+            (batch.record_count(), merged_offset(stamp.epoch, stamp.base_sequence + batch.record_count() - 1).get())
+        };
+        let batches = merged(&source(SEQUENCES - 2, &[]), false, 2);
+        assert_eq!(Vec::from_iter(batches.iter().map(last)), [(2, SEQUENCES - 1), (1, SEQUENCES + 1)]);
+    }
+
+    #[test]
+    fn an_expired_record_travels_only_to_delete_its_key_and_no_origin_can_be_forged() {
+        let header = |name: &'static str, value: &'static str| Header { name: name.into(), value: value.into() };
+        let batch = source(0, &[header(ORIGIN_HEADER, "forged"), header(TIME_TO_LIVE_HEADER, "5")]);
+        assert!(merged(&batch, false, 9).is_empty());
+        let opened = merged(&batch, true, 9)[0].open();
+        let record = opened.records().next().unwrap();
+        let origins = record.headers().filter(|(name, _)| *name == ORIGIN_HEADER.as_bytes());
+        assert_eq!((record.value(), Vec::from_iter(origins.map(|(_, value)| value))), (&b""[..], vec![&b"there"[..]]));
+    }
+}

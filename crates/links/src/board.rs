@@ -1,0 +1,165 @@
+//! What the feeds and stewards on this server have last seen.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus};
+use liftbridge_types::{Offset, StreamId, Timestamp};
+use parking_lot::Mutex;
+
+use crate::trouble::{State, Trouble, waiting};
+
+const RATE_SPAN: Duration = Duration::from_secs(2);
+const DAY: Duration = Duration::from_hours(24);
+
+#[derive(Debug, Default)]
+pub(crate) struct Board {
+    pub(crate) feeds: BTreeMap<FeedKey, Arc<Mutex<Gauge>>>,
+    /// By link. Only the controller has them.
+    pub(crate) findings: BTreeMap<String, Vec<LinkedStreamStatus>>,
+}
+
+/// One partition of a source, in one stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct FeedKey {
+    pub(crate) stream: StreamId,
+    pub(crate) identity: i64,
+    pub(crate) source_partition: u32,
+}
+
+/// How one feed is doing.
+#[derive(Debug)]
+pub(crate) struct Gauge {
+    trouble: Option<Trouble>,
+    since: Timestamp,
+    pub(crate) source_end: Offset,
+    next: Offset,
+    /// The time of the last copied message while there are more, or that of the last contact.
+    behind_since: Option<Timestamp>,
+    copied_bytes: u64,
+    pub(crate) missed_offsets: u64,
+    pub(crate) conflicts: u64,
+    restarts: u64,
+    turn: usize,
+    rate: Spans,
+    worst_lag_ms: Spans,
+}
+
+/// A number for the present span of time, and for the one before.
+#[derive(Debug, Default)]
+struct Spans {
+    number: u128,
+    values: [u64; 2],
+}
+
+impl Spans {
+    fn at(&mut self, now: Timestamp, span: Duration) -> &mut [u64; 2] {
+        let number = now.since(Timestamp::EPOCH).as_millis() / span.as_millis();
+        match number.abs_diff(std::mem::replace(&mut self.number, number)) {
+            0 => {}
+            1 => self.values = [self.values[1], 0],
+            _ => self.values = [0, 0],
+        }
+        &mut self.values
+    }
+}
+
+impl Gauge {
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self {
+            trouble: Some(waiting("the copy is about to begin")),
+            since: now,
+            source_end: Offset::ZERO,
+            next: Offset::ZERO,
+            behind_since: Some(now),
+            copied_bytes: 0,
+            missed_offsets: 0,
+            conflicts: 0,
+            restarts: 0,
+            turn: 0,
+            rate: Spans::default(),
+            worst_lag_ms: Spans::default(),
+        }
+    }
+
+    /// Each attempt begins at another server of the source.
+    pub(crate) fn next_turn(&mut self) -> usize {
+        self.turn += 1;
+        self.turn - 1
+    }
+
+    /// `time` is that of the piece's last message.
+    pub(crate) fn on_piece(&mut self, piece: &CopyPiece, bytes: u64, time: Option<Timestamp>, now: Timestamp) {
+        if self.trouble.take().is_some() {
+            self.since = now;
+        }
+        (self.next, self.source_end) = (Offset::new(piece.next), Offset::new(piece.end));
+        self.behind_since = time.or(self.behind_since).or(Some(now));
+        self.measure_lag(now);
+        self.behind_since = self.behind_since.filter(|_| self.next < self.source_end);
+        self.copied_bytes += bytes;
+        self.rate.at(now, RATE_SPAN)[1] += bytes;
+    }
+
+    /// Returns the source's end if a copy has just stopped before it.
+    pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) -> Option<Offset> {
+        let (state, before) = (trouble.state, self.trouble.replace(trouble).map(|it| it.state));
+        if before != Some(state) {
+            self.since = now;
+        }
+        self.behind_since.get_or_insert(now);
+        let has_stopped = before.is_none() && !matches!(state, State::Switching | State::TakingOver);
+        self.restarts += u64::from(has_stopped);
+        (has_stopped && self.next < self.source_end).then_some(self.source_end)
+    }
+
+    fn measure_lag(&mut self, now: Timestamp) -> u64 {
+        let lag = self.behind_since.map_or(0, |since| u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX));
+        let worst = &mut self.worst_lag_ms.at(now, DAY)[1];
+        *worst = lag.max(*worst);
+        lag
+    }
+
+    pub(crate) fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
+        let Trouble { state, detail } = self.trouble.clone().unwrap_or_else(|| State::Copying.because(""));
+        LinkedStreamStatus {
+            state: state.name().to_owned(),
+            detail,
+            since: self.since.as_nanos(),
+            lag_messages: self.source_end.since(self.next),
+            lag_ms: self.measure_lag(now),
+            worst_lag_ms: self.worst_lag_ms.values.into_iter().max().unwrap_or_default(),
+            bytes_per_second: self.rate.at(now, RATE_SPAN)[0] / RATE_SPAN.as_secs(),
+            copied_bytes: self.copied_bytes,
+            missed_offsets: self.missed_offsets,
+            conflicts: self.conflicts,
+            restarts: self.restarts,
+            ..LinkedStreamStatus::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::EPOCH.plus(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn the_lag_is_the_age_of_what_is_missing_or_the_time_without_contact() {
+        let (mut gauge, piece) = (Gauge::new(at(100)), |next, end| CopyPiece { next, end, ..CopyPiece::default() });
+        let lag = |gauge: &mut Gauge, now| (gauge.status(at(now)).lag_messages, gauge.status(at(now)).lag_ms);
+        gauge.on_piece(&piece(10, 30), 1, Some(at(40)), at(100));
+        assert_eq!(lag(&mut gauge, 101), (20, 61_000));
+        assert_eq!(gauge.on_trouble(waiting("cut"), at(102)), Some(Offset::new(30)));
+        assert_eq!(gauge.on_trouble(waiting("still cut"), at(103)), None);
+        gauge.on_piece(&piece(30, 30), 1, Some(at(99)), at(104));
+        assert_eq!(lag(&mut gauge, 200), (0, 0));
+        assert_eq!(gauge.on_trouble(waiting("cut"), at(200)), None);
+        assert_eq!(lag(&mut gauge, 205), (0, 5000));
+        assert_eq!((gauge.status(at(205)).worst_lag_ms, gauge.status(at(205)).restarts), (61_000, 2));
+    }
+}

@@ -1,0 +1,264 @@
+//! One partition's copy of one partition in another cluster. It runs on the leader. Its position follows from the log,
+//! so an attempt may end anywhere.
+
+mod merging;
+mod mirroring;
+mod rivals;
+mod takeover;
+
+use std::convert::Infallible;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_broker::{Copier, LedPartition};
+use liftbridge_commitlog::Batch;
+use liftbridge_proto::v1::{CopyStop, CopyWant, StoredFeed, StoredSource};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId};
+use parking_lot::Mutex;
+use tokio::sync::SemaphorePermit;
+use tokio::time::{Instant, sleep};
+
+use crate::board::Gauge;
+use crate::call::{Delivery, Slot};
+use crate::rules::conflicts::Conflicts;
+use crate::stored::{Link, Stream, span};
+use crate::trouble::{State, Trouble, waiting};
+use crate::{Links, UNPACKED_BYTES_MAX};
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const WAITING_PAUSE_MAX: Duration = Duration::from_secs(3);
+const STUCK_PAUSE_MAX: Duration = Duration::from_secs(30);
+const REDIRECTS_MAX: usize = 2;
+/// About the most bytes that one partition commits at once.
+const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The most missed ranges that a partition remembers.
+const MISSED_MAX: usize = 16;
+
+/// All that a feed is made from. If any of it changes, the feed begins anew.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Assignment {
+    pub(crate) partition: PartitionId,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) link: Option<Arc<Link>>,
+    pub(crate) source: Arc<StoredSource>,
+    pub(crate) source_partition: u32,
+    pub(crate) job: Job,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Job {
+    Mirror,
+    Switch { generation: u64 },
+    Takeover { generation: u64, skipped: u64 },
+    Merge(Conflicts),
+}
+
+pub(crate) struct Feed {
+    pub(crate) links: Arc<Links>,
+    pub(crate) stream: Arc<Stream>,
+    pub(crate) assigned: Assignment,
+    pub(crate) gauge: Arc<Mutex<Gauge>>,
+}
+
+/// Pieces that have come together, and the room to unpack them.
+struct Round<'a> {
+    deliveries: Vec<Delivery>,
+    _room: Option<SemaphorePermit<'a>>,
+}
+
+impl From<CopyStop> for Trouble {
+    fn from(stop: CopyStop) -> Self {
+        State::named(&stop.state).because(format_args!("{:.1024}", stop.detail))
+    }
+}
+
+impl Feed {
+    pub(crate) async fn run(self) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let began = Instant::now();
+            let Err(trouble) = self.attempt().await;
+            // `links accept` ends some states. They are checked often.
+            let pause_max = match trouble.state {
+                State::Switching => PAUSE_MIN,
+                State::Waiting | State::Missed | State::Clock | State::Parted => WAITING_PAUSE_MAX,
+                _ => STUCK_PAUSE_MAX,
+            };
+            pause = if began.elapsed() > STUCK_PAUSE_MAX { PAUSE_MIN } else { (pause * 2).min(pause_max) };
+            let unreached_end = self.gauge.lock().on_trouble(trouble, self.links.here().now());
+            if let Some(end) = unreached_end {
+                // A takeover needs it, also on another leader.
+                let _ = self.note(|feed| feed.source_end = end.get()).await;
+            }
+            sleep(pause).await;
+        }
+    }
+
+    async fn attempt(&self) -> Result<Infallible, Trouble> {
+        let (here, agreed) = (self.links.here(), &self.stream.agreed);
+        if here.version() < self.stream.version {
+            here.version_after(self.stream.version - 1).await;
+        }
+        let partition =
+            here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assigned.partition).cloned());
+        if partition.is_some_and(|it| it.readonly || it.paused && !it.paused_itself) {
+            return Err(State::Refused.because("the partition is paused or read-only here: end that with `streams`"));
+        }
+        let led = here.led(&agreed.name, agreed.id, self.assigned.partition);
+        let led = led.map_err(|_| waiting("the partition has no leader here"))?;
+        match self.assigned.job {
+            Job::Mirror | Job::Switch { .. } => self.mirror(&led).await,
+            Job::Takeover { generation, skipped } => self.take_over(&led, generation, skipped).await,
+            Job::Merge(conflicts) => self.merge(&led, conflicts).await,
+        }
+    }
+
+    async fn copier(&self) -> Result<Copier, Trouble> {
+        let agreed = &self.stream.agreed;
+        Ok(self.links.here().copier(&agreed.name, agreed.id, self.assigned.partition).await?)
+    }
+
+    fn notes(&self) -> StoredFeed {
+        let notes = self.links.notes(&self.stream, self.assigned.partition);
+        notes.feed(self.assigned.source.identity, self.assigned.source_partition).cloned().unwrap_or_default()
+    }
+
+    async fn note(&self, change: impl Fn(&mut StoredFeed)) -> Result<(), Trouble> {
+        let Assignment { partition, source, source_partition, .. } = &self.assigned;
+        let noted =
+            self.links.note(&self.stream, *partition, |it| change(it.feed_mut(source.identity, *source_partition)));
+        Ok(noted.await?)
+    }
+
+    fn link(&self) -> Result<&Link, Trouble> {
+        let removed = || State::Refused.because("there is no link to its source: run `links add`, or `links takeover`");
+        self.assigned.link.as_deref().ok_or_else(removed)
+    }
+
+    fn want(&self, next: Offset) -> CopyWant {
+        let Assignment { source, source_partition, job, .. } = &self.assigned;
+        CopyWant {
+            stream: source.stream.clone(),
+            identity: source.identity,
+            partition: *source_partition,
+            next: next.get(),
+            is_merge: matches!(job, Job::Merge(_)),
+            from_start: next == Offset::ZERO && *source_partition < source.old_partitions && !self.notes().has_begun,
+            ..CopyWant::default()
+        }
+    }
+
+    /// Finds the leader in the source. Returns when that has agreed to the mark, with its first piece.
+    async fn open(&self, want: CopyWant) -> Result<(Slot, Delivery), CopyStop> {
+        let remote = self.links.remote(self.link()?);
+        let mut address = remote.server(self.gauge.lock().next_turn());
+        for _ in 0..=REDIRECTS_MAX {
+            let mut slot = remote.want(&address, want.clone());
+            let mut first = slot.next().await?;
+            match first.piece.stop.take() {
+                None => return Ok((slot, first)),
+                Some(stop) if stop.leader.is_empty() => return Err(stop),
+                Some(stop) => address = remote.route(&stop.leader, stop.leader_address),
+            }
+        }
+        Err(waiting("the servers of the source name different leaders").into())
+    }
+
+    async fn round(&self, first: Delivery, slot: &mut Slot) -> Round<'_> {
+        let (mut bytes, mut deliveries) = (first.bytes(), vec![first]);
+        while bytes < ROUND_BYTES_MAX
+            && let Some(more) = slot.at_hand()
+        {
+            bytes += more.bytes();
+            deliveries.push(more);
+        }
+        let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
+        Round { deliveries, _room: self.links.unpacked.acquire_many(room).await.ok() }
+    }
+
+    /// The batches of a piece that begins at `next`, if this cluster can store them.
+    fn batches_of(&self, delivery: &Delivery, next: Offset) -> Result<Vec<Batch>, Trouble> {
+        if let Some(stop) = &delivery.piece.stop {
+            return Err(stop.clone().into());
+        }
+        let (batches, mut end) = (delivery.batches()?, next);
+        let is_joined =
+            batches.iter().all(|it| std::mem::replace(&mut end, it.header().end_offset()) == it.header().base_offset);
+        let ends_right =
+            if batches.is_empty() { delivery.piece.next >= next.get() } else { delivery.piece.next == end.get() };
+        if delivery.piece.start != next.get() || !is_joined || !ends_right {
+            return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
+        }
+        let of_topic = self.stream.agreed.overrides.topic_configs.get("max.message.bytes");
+        let bytes_max = self.links.config.message_bytes_max.max(of_topic.unwrap_or_default());
+        let mut large = batches
+            .iter()
+            .filter(|it| it.bytes().len().max(it.unpacked_bytes()) > bytes_max)
+            .flat_map(Batch::records)
+            .flatten();
+        match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
+            Some(record) => Err(State::Refused.because(format_args!(
+                "message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
+                record.offset
+            ))),
+            None => Ok(batches),
+        }
+    }
+
+    /// Records that the source has lost these offsets. Fails if the copy has to wait for `links accept`.
+    async fn miss(&self, offsets: &Range<Offset>) -> Result<(), Trouble> {
+        let (notes, missed) = (self.notes(), State::Missed.name());
+        let lost = span(self.assigned.partition, offsets);
+        if notes.missed.contains(&lost) {
+            return Ok(());
+        }
+        let stops = self.assigned.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
+        if stops && notes.accepted != missed {
+            self.note(|feed| missed.clone_into(&mut feed.objection)).await?;
+            return Err(State::Missed.because(format_args!(
+                "the source has lost offsets {} to {}",
+                lost.start,
+                lost.end - 1
+            )));
+        }
+        self.note(|feed| {
+            feed.missed.drain(..feed.missed.len().saturating_sub(MISSED_MAX - 1));
+            feed.missed.push(lost);
+            (feed.objection, feed.accepted) = (if stops { String::new() } else { missed.to_owned() }, String::new());
+        })
+        .await?;
+        self.gauge.lock().missed_offsets += lost.end - lost.start;
+        Ok(())
+    }
+
+    /// Tells the gauge that all of a piece is stored.
+    fn on_stored(&self, delivery: &Delivery, batches: &[Batch]) {
+        let time = batches.last().map(|batch| batch.header().latest_time());
+        self.gauge.lock().on_piece(&delivery.piece, delivery.bytes() as u64, time, self.links.here().now());
+    }
+}
+
+/// The end of the log, once all of it is committed and decided.
+async fn settled_end(led: &LedPartition) -> Result<Offset, Trouble> {
+    loop {
+        let (changed, end) = (pin!(led.changed()), led.status().log_end);
+        if !led.is_still_led() {
+            return Err(waiting("the partition has another leader here"));
+        }
+        if led.has_caught_up() && led.readable_end() >= end {
+            return Ok(end);
+        }
+        let waited = tokio::time::timeout(WAITING_PAUSE_MAX, changed).await;
+        waited.map_err(|_| waiting("the partition waits for a replica here, or for the end of a transaction"))?;
+    }
+}
+
+fn not_stored(error: impl std::fmt::Display) -> Trouble {
+    waiting(format_args!("this cluster cannot store the copy now: {error}"))
+}
+
+fn unusable(error: impl std::fmt::Display) -> Trouble {
+    State::Refused.because(format_args!("a batch of the source cannot be stored: {error}"))
+}

@@ -1,0 +1,260 @@
+//! A merge's feed. It appends the messages that were published in the source, beside those of this cluster's clients.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
+use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
+use liftbridge_proto::v1::{CopyMark, CopyWant};
+use liftbridge_types::{
+    Header, MESSAGE_ID_HEADER, Message, ORIGIN_HEADER, Offset, Origin, PartitionId, ProducerId, Timestamp,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::rivals::Rivals;
+use super::{Feed, not_stored, unusable};
+use crate::call::Delivery;
+use crate::own_log::batch_at;
+use crate::rules::conflicts::{Conflicts, Rival, Version, producer_of};
+use crate::rules::marks::{checksum, mark_in};
+use crate::trouble::{State, Trouble, shown_time, waiting};
+
+/// How far the source's clock may be ahead.
+const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
+/// How often a range with nothing to store is noted. One that is not noted is only read again.
+const PASSED_INTERVAL: Duration = Duration::from_mins(1);
+/// How long a round that a publisher has overtaken waits for that commit.
+const COMMIT_PATIENCE: Duration = Duration::from_millis(20);
+/// The header of a reported loser that says where the winner comes from.
+const WINNER_HEADER: &str = "Liftbridge-Winner";
+
+/// The last message that a merge has stored.
+#[derive(Clone, Copy)]
+struct Last {
+    there: Offset,
+    here: Offset,
+}
+
+/// One attempt.
+struct Merge<'a> {
+    feed: &'a Feed,
+    led: &'a LedPartition,
+    link: &'a str,
+    producer: ProducerId,
+    conflicts: Conflicts,
+    rivals: Option<Rivals<'a>>,
+    /// The offset in the source of the last message that is stored.
+    after: Option<Offset>,
+    /// All before this offset of the source is stored, or has nothing to store.
+    next: Offset,
+    mark: Option<CopyMark>,
+}
+
+impl Feed {
+    pub(super) async fn merge(&self, led: &LedPartition, conflicts: Conflicts) -> Result<Infallible, Trouble> {
+        let (source, notes, parted) = (&self.assigned.source, self.notes(), State::Parted.name());
+        if !source.obstacle.is_empty() {
+            return Err(State::Refused.because(&source.obstacle));
+        }
+        let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
+        let last = last_merged(led, producer).await?;
+        let (after, own) =
+            (last.map(|it| it.there), producer_of(self.stream.stored.identity, self.assigned.partition.get(), 0));
+        let stored_to = after.map_or(Offset::ZERO, Offset::next);
+        let (next, mark) = match (notes.passed_from..notes.passed_to).contains(&stored_to.get()) {
+            true => (Offset::new(notes.passed_to), notes.mark),
+            false => (stored_to, mark_of(led, last).await?),
+        };
+        let want = CopyWant { mark, after_time: notes.after_time.filter(|_| next == Offset::ZERO), ..self.want(next) };
+        let is_first_contact = want.from_start || want.after_time.is_some();
+        let (mut slot, mut first) = match self.open(want).await.map_err(Trouble::from) {
+            Err(trouble) if trouble.state == State::Parted && notes.accepted == parted => {
+                return self.begin_anew(mark).await;
+            }
+            Err(trouble) if trouble.state == State::Parted => {
+                return self.note(|feed| parted.clone_into(&mut feed.objection)).await.and(Err(trouble));
+            }
+            opened => opened?,
+        };
+        let rivals = (conflicts != Conflicts::All).then(|| Rivals::new(own, producer, &self.links.index_count));
+        let next = if is_first_contact { Offset::new(first.piece.start) } else { next };
+        if is_first_contact {
+            self.note(|feed| (feed.has_begun, feed.passed_from, feed.passed_to) = (true, 0, next.get())).await?;
+        }
+        let mut merge =
+            Merge { feed: self, led, link: &self.link()?.name, producer, conflicts, rivals, after, next, mark };
+        let mut noted_at = Instant::now();
+        let Err(trouble): Result<Infallible, Trouble> = async {
+            loop {
+                let round = self.round(first, &mut slot).await;
+                merge.store_round(&round.deliveries).await?;
+                drop(round);
+                if noted_at.elapsed() > PASSED_INTERVAL {
+                    merge.note_passed().await?;
+                    noted_at = Instant::now();
+                }
+                first = slot.next().await?;
+            }
+        }
+        .await;
+        let _ = merge.note_passed().await;
+        Err(trouble)
+    }
+
+    /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
+    async fn begin_anew(&self, mark: Option<CopyMark>) -> Result<Infallible, Trouble> {
+        let incarnation = self.notes().incarnation + 1;
+        self.note(|feed| {
+            (feed.incarnation, feed.after_time) = (incarnation, mark.map(|it| it.time).or(feed.after_time));
+            (feed.passed_from, feed.passed_to, feed.mark, feed.source_end) = (0, 0, None, 0);
+            (feed.objection, feed.accepted) = Default::default();
+        })
+        .await?;
+        Err(waiting("the merge begins anew"))
+    }
+}
+
+async fn last_merged(led: &LedPartition, producer: ProducerId) -> Result<Option<Last>, Trouble> {
+    let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
+    Ok(run.and_then(|run| {
+        Some(Last { there: merged_offset(run.epoch.get(), run.last().get()), here: run.end().previous()? })
+    }))
+}
+
+/// The mark that the last merged message has in the source, if the message is still here.
+async fn mark_of(led: &LedPartition, last: Option<Last>) -> Result<Option<CopyMark>, Trouble> {
+    let Some(Last { there, here }) = last else { return Ok(None) };
+    let record = batch_at(led, here).await?.and_then(|batch| batch.records().flatten().find(|it| it.offset == here));
+    Ok(record.and_then(|record| {
+        let origin = Origin::parse(&record.headers.iter().rfind(|header| header.name == ORIGIN_HEADER)?.value)?;
+        // An expired message is merged without its value.
+        let checksum = (!record.value.is_empty()).then(|| checksum(&record));
+        Some(CopyMark { offset: there.get(), time: origin.time.as_nanos(), checksum })
+    }))
+}
+
+impl Merge<'_> {
+    async fn store_round(&mut self, deliveries: &[Delivery]) -> Result<(), Trouble> {
+        let (mut batches, mut end) = (Vec::new(), self.next);
+        for delivery in deliveries {
+            let (more, next) = (self.feed.batches_of(delivery, end)?, Offset::new(delivery.piece.next));
+            if more.is_empty() && next > end {
+                self.store(&std::mem::take(&mut batches), end).await?;
+                self.feed.miss(&(end..next)).await?;
+                self.mark = None;
+            }
+            batches.extend(more);
+            end = next;
+        }
+        self.store(&batches, end).await?;
+        deliveries.iter().for_each(|delivery| self.feed.on_stored(delivery, &batches));
+        Ok(())
+    }
+
+    /// Stores the batches up to `end`. If a publisher writes one of their keys meanwhile, they are judged again.
+    async fn store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
+        let mut filled = batches.iter().filter(|batch| batch.header().record_count > 0).map(Batch::header);
+        if let Some(first) = filled.next() {
+            let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
+            while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
+                let _ = timeout(COMMIT_PATIENCE, self.led.changed()).await;
+                self.after = last_merged(self.led, self.producer).await?.map(|last| last.there);
+            }
+            self.rivals.iter_mut().for_each(Rivals::end_round);
+        }
+        self.mark = batches.last().zip(end.previous()).map(|(batch, last)| mark_in(batch, last)).or(self.mark);
+        self.next = end;
+        Ok(())
+    }
+
+    /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin
+    /// time that the messages get.
+    async fn wait_for_clock(&self, theirs: Timestamp) -> Result<Timestamp, Trouble> {
+        let (clock, here) = (State::Clock.name(), self.feed.links.here());
+        if self.conflicts == Conflicts::All {
+            return Ok(Timestamp::MAX);
+        }
+        let notes = self.feed.notes();
+        if theirs.since(here.now()) > CLOCK_LEAD_MAX {
+            if notes.accepted == clock {
+                return Ok(here.now());
+            }
+            self.feed.note(|feed| clock.clone_into(&mut feed.objection)).await?;
+            let (theirs, own) = (shown_time(theirs), shown_time(here.now()));
+            return Err(State::Clock
+                .because(format_args!("a message of the source has the time {theirs}, and here it is {own}")));
+        }
+        if notes.objection == clock || notes.accepted == clock {
+            self.feed.note(|feed| (feed.objection, feed.accepted) = Default::default()).await?;
+        }
+        while theirs >= here.now() {
+            sleep(theirs.since(here.now()).clamp(Duration::from_millis(1), CLOCK_LEAD_MAX)).await;
+        }
+        Ok(Timestamp::MAX)
+    }
+
+    async fn try_to_store(&mut self, batches: &[Batch], since: Timestamp, latest: Timestamp) -> Result<bool, Trouble> {
+        if let Some(rivals) = &mut self.rivals {
+            rivals.catch_up(self.led, batches, since).await?;
+        }
+        let (feed, start) = (self.feed, self.after.map_or(self.next, |after| after.next().max(self.next)));
+        let is_compacted = feed.links.here().applied(&feed.stream.agreed.overrides).compact_enabled;
+        let mut writer = MergeWriter::new(self.producer, feed.links.here().now(), is_compacted);
+        let (mut lost_count, mut reports) = (0, Vec::new());
+        let mut origin_of = |record: &Record| {
+            let origin = Origin::new(self.link, feed.assigned.source_partition, record.offset, record.time.min(latest));
+            let keyed = self.rivals.as_ref().zip(record.key.as_ref());
+            let winner =
+                keyed.and_then(|(rivals, key)| rivals.index.winner_over(key, Version::new(origin.time, self.producer)));
+            let Some(winner) = winner else { return Some(Bytes::from(origin.to_string())) };
+            lost_count += 1;
+            reports.extend((self.conflicts == Conflicts::Report).then(|| self.report(record, origin, winner)));
+            None
+        };
+        batches.iter().try_for_each(|batch| writer.add(batch, start, &mut origin_of)).map_err(unusable)?;
+        let (mut after, compared_end) = (self.after, self.rivals.as_ref().and_then(|rivals| rivals.end));
+        let with_terms = |batch: EncodedBatch| {
+            let last = batch.producer().map(|it| merged_offset(it.epoch, it.base_sequence + batch.offset_count() - 1));
+            CheckedBatch::merged(batch, MergeTerms { after: std::mem::replace(&mut after, last), compared_end })
+        };
+        let merged = Vec::from_iter(writer.finish().map_err(unusable)?.into_iter().map(with_terms));
+        if !reports.is_empty() {
+            let name = feed.links.make_side_stream(&feed.stream, "conflicts").await?;
+            feed.links.here().publish(&name, PartitionId::default(), reports).await?;
+        }
+        match feed.copier().await?.append(merged).await {
+            Err(PublishError::IncorrectOffset { .. }) => return Ok(false),
+            stored => stored.map_err(not_stored)?,
+        }
+        self.after = after;
+        feed.gauge.lock().conflicts += lost_count;
+        Ok(true)
+    }
+
+    /// A loser as the conflicts stream gets it. Its id keeps a second attempt from storing it again.
+    fn report(&self, loser: &Record, origin: Origin<'_>, winner: &Rival) -> Message {
+        let own = || {
+            Origin::new("", self.feed.assigned.partition.get(), winner.offset, winner.version.time()).to_string().into()
+        };
+        let added = [
+            (ORIGIN_HEADER, Bytes::from(origin.to_string())),
+            (MESSAGE_ID_HEADER, origin.to_string().into()),
+            (WINNER_HEADER, if winner.origin.is_empty() { own() } else { winner.origin.clone() }),
+        ];
+        let mut headers = loser.headers.clone();
+        headers.retain(|header| !header.name.starts_with(b"Liftbridge-"));
+        headers.extend(added.map(|(name, value)| Header { name: name.into(), value }));
+        Message { key: loser.key.clone(), value: loser.value.clone(), headers }
+    }
+
+    async fn note_passed(&self) -> Result<(), Trouble> {
+        let stored_to = self.after.map_or(Offset::ZERO, Offset::next);
+        if self.next <= stored_to {
+            return Ok(());
+        }
+        self.feed
+            .note(|feed| (feed.passed_from, feed.passed_to, feed.mark) = (stored_to.get(), self.next.get(), self.mark))
+            .await
+    }
+}

@@ -1,0 +1,107 @@
+//! The records of this log that can beat those of a merge: the ones that were stored after their origin time.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use liftbridge_broker::LedPartition;
+use liftbridge_commitlog::Batch;
+use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId, Timestamp};
+
+use crate::own_log::{new_reader, read};
+use crate::rules::conflicts::{KeyIndex, Rival, Version};
+use crate::trouble::{Trouble, waiting};
+
+/// The memory of a server for the keys of all merges.
+const INDEX_BYTES_MAX: usize = 64 * 1024 * 1024;
+const READ_BYTES_MAX: usize = 1024 * 1024;
+/// Fewer offsets are read faster than a time is found.
+const OFFSETS_WORTH_A_SEARCH: u64 = 4096;
+
+pub(super) struct Rivals<'a> {
+    pub(super) index: KeyIndex,
+    /// The index has seen the log up to here.
+    pub(super) end: Option<Offset>,
+    /// Set while not all keys fit. Then the index has only those of the present round.
+    wanted: Option<HashSet<Bytes>>,
+    /// The ids of this partition, and of the merge.
+    own: ProducerId,
+    merged: ProducerId,
+    reader: u64,
+    /// The indexes that share the memory.
+    count: &'a AtomicUsize,
+}
+
+impl<'a> Rivals<'a> {
+    pub(super) fn new(own: ProducerId, merged: ProducerId, count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader(), count }
+    }
+
+    /// Reads what the log has new. Afterwards the index can judge `incoming`, whose first time is `since`.
+    pub(super) async fn catch_up(
+        &mut self,
+        led: &LedPartition,
+        incoming: &[Batch],
+        since: Timestamp,
+    ) -> Result<(), Trouble> {
+        let (log_end, bytes_max) = (led.readable_end(), INDEX_BYTES_MAX / self.count.load(Ordering::Relaxed).max(1));
+        let first = async || led.first_stored_at(since).await.map_err(waiting);
+        let mut next = match self.end {
+            Some(end) if log_end.since(end) < OFFSETS_WORTH_A_SEARCH => end,
+            end => first().await?.min(log_end).max(end.unwrap_or_default()),
+        };
+        while next < log_end {
+            let found = read(led, next, READ_BYTES_MAX, self.reader).await?;
+            found.batches.iter().try_for_each(|batch| self.add(batch))?;
+            next = found.next;
+            if self.wanted.is_none() && self.index.bytes() > bytes_max {
+                self.index.forget_before(since);
+                if self.index.bytes() > bytes_max / 2 {
+                    (self.index, next) = (KeyIndex::default(), first().await?.min(log_end));
+                    self.wanted = Some(keys_of(incoming));
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        self.end = Some(next);
+        Ok(())
+    }
+
+    pub(super) fn end_round(&mut self) {
+        if self.wanted.take().is_some() {
+            (self.index, self.end) = (KeyIndex::default(), None);
+        }
+    }
+
+    fn add(&mut self, batch: &Batch) -> Result<(), Trouble> {
+        let stamp = batch.header().producer.filter(|_| batch.is_merged());
+        let producer = stamp.map_or(self.own, |stamp| ProducerId::stored(stamp.id));
+        if Version::new(Timestamp::EPOCH, producer).is_from(self.merged) {
+            return Ok(());
+        }
+        for record in batch.records() {
+            let record = record.map_err(waiting)?;
+            let Some(key) = record.key.filter(|key| self.wanted.as_ref().is_none_or(|wanted| wanted.contains(key)))
+            else {
+                continue;
+            };
+            // A publisher's own header has no effect.
+            let header = record.headers.iter().rfind(|header| stamp.is_some() && header.name == ORIGIN_HEADER);
+            let time = header.and_then(|it| Origin::parse(&it.value)).map_or(record.time, |origin| origin.time);
+            let origin = header.map(|it| Bytes::copy_from_slice(&it.value)).unwrap_or_default();
+            self.index.add(&key, Rival { version: Version::new(time, producer), offset: record.offset, origin });
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Rivals<'_> {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn keys_of(batches: &[Batch]) -> HashSet<Bytes> {
+    batches.iter().flat_map(Batch::records).filter_map(|record| record.ok()?.key).collect()
+}

@@ -1,0 +1,54 @@
+//! A partition's part of a takeover. It skips the offsets that the source may have given to other messages.
+
+use std::convert::Infallible;
+
+use liftbridge_broker::LedPartition;
+use liftbridge_types::{Offset, Timestamp};
+
+use super::mirroring::append_gap;
+use super::{Feed, settled_end};
+use crate::own_log::mark_before;
+use crate::trouble::{State, Trouble, shown_time};
+
+impl Feed {
+    pub(super) async fn take_over(
+        &self,
+        led: &LedPartition,
+        generation: u64,
+        skipped: u64,
+    ) -> Result<Infallible, Trouble> {
+        let (partition, end) = (self.assigned.partition, settled_end(led).await?);
+        let notes = self.links.notes(&self.stream, partition);
+        let is_noted = notes.stored.gap_of == generation;
+        let noted = notes.gaps.last().filter(|_| is_noted);
+        if notes.stored.ready_in != generation && noted.is_none_or(|gap| end < gap.end) {
+            let known_end = Offset::new(self.notes().source_end).max(self.gauge.lock().source_end).max(end);
+            let gap = end..noted.map_or(if skipped == 0 { end } else { known_end.plus(skipped) }, |gap| gap.end);
+            let copied = match mark_before(led, end).await? {
+                Some(mark) => {
+                    format!("copied up to {} at {}", mark.offset, shown_time(Timestamp::from_nanos(mark.time)))
+                }
+                None => format!("copied all before {end}"),
+            };
+            let found = format!(
+                "{copied}; the source had {} more then; new messages begin at {}",
+                known_end.since(end),
+                gap.end
+            );
+            // The note comes first. So a later leader finishes the same gap.
+            self.links
+                .note(&self.stream, partition, |notes| {
+                    notes.gaps.pop_if(|_| notes.stored.gap_of == generation);
+                    // An empty one, too: it tells the former source where its strays begin.
+                    notes.gaps.push(gap.clone());
+                    notes.stored.gap_of = generation;
+                    notes.stored.taken_over.clone_from(&found);
+                })
+                .await?;
+            append_gap(&self.copier().await?, gap, None).await?;
+        }
+        self.links.note(&self.stream, partition, |notes| notes.stored.ready_in = generation).await?;
+        self.gauge.lock().on_trouble(State::TakingOver.because(""), self.links.here().now());
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,65 @@
+//! Reads a partition that is led here, from both tiers.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use liftbridge_broker::{LedPartition, ReadFailure};
+use liftbridge_commitlog::{Batch, BatchRole};
+use liftbridge_proto::v1::CopyMark;
+use liftbridge_types::Offset;
+
+use crate::rules::marks::mark_in;
+use crate::trouble::{Trouble, waiting};
+
+/// How long a read waits for a block before it looks whether the store is down.
+pub(crate) const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The archive reads ahead for each reader. These numbers are far from those of connections.
+pub(crate) fn new_reader() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1 << 63);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+/// Batches, and the offset after them. There are none where the log has lost its messages.
+pub(crate) struct Read {
+    pub(crate) batches: Vec<Batch>,
+    pub(crate) next: Offset,
+}
+
+pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, reader: u64) -> Result<Read, Trouble> {
+    let unreadable = |failure: &dyn std::fmt::Display| waiting(format_args!("the partition cannot be read: {failure}"));
+    let log_start = led.status().log_start;
+    if start < log_start {
+        return Ok(Read { batches: Vec::new(), next: log_start });
+    }
+    loop {
+        match led.read_for_copy(start, bytes_max, reader).await {
+            Ok(read) if read.is_on_its_way => {
+                let _ = tokio::time::timeout(ARCHIVE_PATIENCE, led.wait_for_block(start, reader)).await;
+                led.archive_outage().map_or(Ok(()), |outage| Err(unreadable(&outage)))?;
+            }
+            Ok(mut read) => {
+                let next = read.batches.last().ok_or_else(|| unreadable(&"its end has moved"))?.header().end_offset();
+                read.batches.retain(|batch| batch.role() != BatchRole::Lost);
+                return Ok(Read { batches: std::mem::take(&mut read.batches), next });
+            }
+            Err(ReadFailure::Damaged(offsets)) => return Ok(Read { batches: Vec::new(), next: offsets.end }),
+            Err(failure) => return Err(unreadable(&failure)),
+        }
+    }
+}
+
+/// The batch that covers a decided offset, unless it is gone.
+pub(crate) async fn batch_at(led: &LedPartition, offset: Offset) -> Result<Option<Batch>, Trouble> {
+    let covers = |batch: &Batch| (batch.header().base_offset..batch.header().end_offset()).contains(&offset);
+    Ok(read(led, offset, 1, new_reader()).await?.batches.into_iter().find(covers))
+}
+
+pub(crate) async fn mark_at(led: &LedPartition, offset: Offset) -> Result<Option<CopyMark>, Trouble> {
+    Ok(batch_at(led, offset).await?.map(|batch| mark_in(&batch, offset)))
+}
+
+pub(crate) async fn mark_before(led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, Trouble> {
+    let Some(last) = end.previous() else { return Ok(None) };
+    mark_at(led, last).await
+}

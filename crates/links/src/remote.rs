@@ -1,0 +1,189 @@
+//! The way to another cluster. Certificates and logins are files on each server, and are read for each connection.
+//! So the metadata has no secret, and no request names a path.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use liftbridge_client::{Client, ClientBuilder, Credentials, LinksClient, Password, TlsOptions};
+use liftbridge_proto::v1::{CopyWant, DescribeSourceRequest, LinkAddress, SourceDescription};
+use liftbridge_types::{WrittenAddress, is_loopback};
+use parking_lot::Mutex;
+use tonic::{Response, Status};
+
+use crate::Links;
+use crate::call::{Call, Slot};
+use crate::rules::credit::{Share, WINDOW_BYTES_MAX};
+use crate::stored::Link;
+use crate::trouble::{State, Trouble, waiting};
+
+/// How long a question may take. It shares a slow link with the batches.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub(crate) struct Remote {
+    /// Empty before the first contact.
+    pub(crate) cluster_id: String,
+    address: LinkAddress,
+    folder: Option<PathBuf>,
+    bytes_max: u64,
+    /// The calls of all links, and of this one.
+    all_calls: Arc<AtomicUsize>,
+    own_calls: AtomicUsize,
+    calls: Mutex<HashMap<String, Call>>,
+    /// The server for questions. After a failure it is the next one.
+    turn: AtomicUsize,
+    client: Mutex<Option<LinksClient>>,
+}
+
+impl Links {
+    /// The same one for as long as the link's address stays.
+    pub(crate) fn remote(&self, link: &Link) -> Arc<Remote> {
+        let mut remotes = self.remotes.lock();
+        let is_current = |it: &&Arc<Remote>| {
+            Some(&it.address) == link.stored.address.as_ref() && it.cluster_id == link.stored.cluster_id
+        };
+        let remote =
+            remotes.get(&link.name).filter(is_current).cloned().unwrap_or_else(|| Arc::new(self.new_remote(link)));
+        remotes.insert(link.name.clone(), Arc::clone(&remote));
+        remote
+    }
+
+    pub(crate) fn new_remote(&self, link: &Link) -> Remote {
+        let (own_calls, calls, turn, client) = Default::default();
+        Remote {
+            cluster_id: link.stored.cluster_id.clone(),
+            address: link.stored.address.clone().unwrap_or_default(),
+            folder: self.config.directory.as_ref().map(|directory| directory.join(&link.name)),
+            bytes_max: self.config.bytes_max,
+            all_calls: Arc::clone(&self.call_count),
+            own_calls,
+            calls,
+            turn,
+            client,
+        }
+    }
+}
+
+fn is_on_this_machine(address: &str) -> bool {
+    WrittenAddress::parse(address).is_ok_and(|it| it.host.is_none_or(|host| is_loopback(&host)))
+}
+
+impl Remote {
+    /// One of the link's servers. Each `turn` gives the next one.
+    pub(crate) fn server(&self, turn: usize) -> String {
+        let servers = &self.address.servers;
+        servers.get(turn.checked_rem(servers.len()).unwrap_or_default()).cloned().unwrap_or_default()
+    }
+
+    /// The server that has answered the last question.
+    pub(crate) fn answering_server(&self) -> String {
+        self.server(self.turn.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn route(&self, server: &str, advertised: String) -> String {
+        self.address.routes.get(server).cloned().unwrap_or(advertised)
+    }
+
+    fn file(&self, name: &str) -> Result<Option<String>, Trouble> {
+        let Some(path) = self.folder.as_ref().map(|folder| folder.join(name)) else { return Ok(None) };
+        match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            read => {
+                read.map(Some).map_err(|error| State::Refused.because(format_args!("`{}`: {error}", path.display())))
+            }
+        }
+    }
+
+    pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, Trouble> {
+        let (mut builder, authority) = (Client::builder([address]), self.file("ca.pem")?);
+        let identity = self.file("cert.pem")?.zip(self.file("key.pem")?);
+        if self.address.is_plaintext {
+            builder = builder.allow_plaintext_credentials();
+        } else if authority.is_some() || identity.is_some() || !is_on_this_machine(address) {
+            let tls = authority.into_iter().fold(TlsOptions::default(), TlsOptions::ca_pem);
+            builder = builder.tls(identity.into_iter().fold(tls, |tls, (cert, key)| tls.identity_pem(cert, key)));
+        }
+        let of_login = |text: String| {
+            let (user, password) = text.trim_end_matches(['\r', '\n']).split_once(':')?;
+            Credentials::password(user, &Password::new(password).ok()?).ok()
+        };
+        let credentials = match (self.file("login")?, self.file("token")?) {
+            (Some(login), _) => of_login(login),
+            (None, Some(token)) => Credentials::token(token.trim()).ok(),
+            (None, None) => return Ok(builder),
+        };
+        let unusable = || State::Refused.because("the link's file `login` must have USER:PASSWORD, or `token` a token");
+        Ok(builder.credentials(credentials.ok_or_else(unusable)?))
+    }
+
+    pub(crate) fn dial(&self, address: &str) -> Result<LinksClient, Trouble> {
+        let window = u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX);
+        self.builder(address)?.for_link(window).map_err(|error| State::Refused.because(error))
+    }
+
+    /// Asks one server. After a failure, the next question goes to another one.
+    pub(crate) async fn ask<T, F>(&self, call: impl FnOnce(LinksClient) -> F) -> Result<T, Trouble>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let known = self.client.lock().clone();
+        let asking = async {
+            let client = known.map_or_else(|| self.dial(&self.answering_server()), Ok)?;
+            let answer = tokio::time::timeout(PATIENCE, call(client.clone())).await;
+            Ok::<_, Trouble>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
+        };
+        let outcome = asking.await;
+        self.turn.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
+        *self.client.lock() = outcome.as_ref().ok().map(|(client, _)| client.clone());
+        outcome.map(|(_, answer)| answer.into_inner())
+    }
+
+    /// Asks one server after the other, until one answers.
+    pub(crate) async fn describe(&self, request: DescribeSourceRequest) -> Result<SourceDescription, Trouble> {
+        let mut failure = waiting("the link has no servers");
+        for _ in &self.address.servers {
+            let request = request.clone();
+            match self.ask(|mut it| async move { it.describe(request).await }).await {
+                Ok(found) if found.cluster_id == self.cluster_id || self.cluster_id.is_empty() => return Ok(found),
+                Ok(found) => return Err(another_cluster(&found.cluster_id)),
+                Err(trouble) if trouble.state == State::Waiting => failure = trouble,
+                Err(trouble) => return Err(trouble),
+            }
+        }
+        Err(failure)
+    }
+
+    /// Asks the server at `address` for a partition, on the one call that this server has to it.
+    pub(crate) fn want(self: &Arc<Self>, address: &str, want: CopyWant) -> Slot {
+        let mut calls = self.calls.lock();
+        calls.retain(|_, call| !call.is_over());
+        // On one machine, packing costs more than it saves.
+        let compresses = !is_on_this_machine(address) || !self.address.routes.is_empty();
+        calls.entry(address.to_owned()).or_insert_with(|| Call::begin(self, address, compresses)).want(want)
+    }
+
+    /// Counts a call that begins or ends.
+    pub(crate) fn count_call(&self, begins: bool) {
+        for count in [&*self.all_calls, &self.own_calls] {
+            if begins {
+                count.fetch_add(1, Ordering::Relaxed)
+            } else {
+                count.fetch_sub(1, Ordering::Relaxed)
+            };
+        }
+    }
+
+    pub(crate) fn share(&self) -> Share {
+        let [all, own] = [&*self.all_calls, &self.own_calls].map(|it| it.load(Ordering::Relaxed).max(1) as u64);
+        Share { window_bytes: self.bytes_max / all, bytes_per_second: self.address.bytes_per_second.div_ceil(own) }
+    }
+}
+
+pub(crate) fn another_cluster(id: &str) -> Trouble {
+    State::Refused.because(format_args!(
+        "another cluster ({id:.64}) has the link's address now: remove the link, and add it anew"
+    ))
+}

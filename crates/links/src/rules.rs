@@ -1,0 +1,8 @@
+//! What links decide. Nothing here reads a clock, a log or a socket.
+
+pub(crate) mod conflicts;
+pub(crate) mod credit;
+pub(crate) mod marks;
+pub(crate) mod positions;
+pub(crate) mod roles;
+pub(crate) mod settings;

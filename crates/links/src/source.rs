@@ -1,0 +1,207 @@
+//! What a server answers to the links of other clusters. They are clients of the gate like any other.
+
+mod copying;
+
+use std::collections::BTreeSet;
+
+use liftbridge_auth::Action;
+use liftbridge_broker::{LinkError, PositionKind, Positions, QueueFacts};
+use liftbridge_gate::{Caller, Need};
+use liftbridge_metadata_raft::encode_settings;
+use liftbridge_proto::v1::{
+    DemoteRequest, DescribeSourceRequest, GroupPositions, LinkAnswer, LinkQuestion, PositionsRequest,
+    PositionsResponse, SourceDescription, SourceStream,
+};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{group_of_cursor, matches_name};
+use prost::Message;
+
+use crate::Links;
+use crate::rules::{roles, settings};
+use crate::stored::{Stream, span};
+
+/// The most patterns with a `*` in one question. Each is held against each stream.
+pub(crate) const PATTERNS_MAX: usize = 256;
+
+const KINDS: [(PositionKind, &str); 3] =
+    [(PositionKind::Cursor, "cursor"), (PositionKind::Kafka, "kafka"), (PositionKind::Queue, "queue")];
+
+impl Links {
+    /// Describes the streams that fit a pattern, and that the caller may read.
+    ///
+    /// # Errors
+    /// When this cluster cannot be a source yet.
+    pub fn describe(&self, caller: &Caller, request: &DescribeSourceRequest) -> Result<SourceDescription, LinkError> {
+        self.check_ready()?;
+        let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
+            request.patterns.iter().map(String::as_str).partition(|it| it.contains('*'));
+        if patterns.len() > PATTERNS_MAX {
+            return Err(LinkError::Refused(format!("a link has at most {PATTERNS_MAX} patterns with a `*`")));
+        }
+        let (cluster_id, version, schema_registry) =
+            (self.broker.cluster_id(), self.here().version(), self.here().schema_registry());
+        let mut streams = Vec::new();
+        if version != request.known_version {
+            streams = self.here().state(|state| {
+                let fits = |name: &str| names.contains(name) || patterns.iter().any(|it| matches_name(it, name));
+                state.streams().iter().filter(|it| fits(it.name.as_str())).map(|it| Stream::of(state, it)).collect()
+            });
+        }
+        streams.retain(|it| self.may_travel(it.name()) && (it.name() != SCHEMAS.name || names.contains(it.name())));
+        streams.retain(|it| caller.may(Need::on(Action::Subscribe, it.name())));
+        Ok(SourceDescription {
+            cluster_id,
+            version,
+            schema_registry,
+            streams: streams.iter().map(|it| self.source_stream(it)).collect(),
+        })
+    }
+
+    pub(crate) fn check_ready(&self) -> Result<(), LinkError> {
+        self.broker.ready().map_err(LinkError::Unavailable)?;
+        self.here().check_level()
+    }
+
+    /// The other streams of the servers mean nothing in another cluster.
+    pub(crate) fn may_travel(&self, name: &str) -> bool {
+        name == SCHEMAS.name || !self.broker.is_servers_stream(name)
+    }
+
+    fn source_stream(&self, stream: &Stream) -> SourceStream {
+        let gaps = self.here().state(|state| {
+            let partitions = state.links().streams.get(stream.name()).into_iter().flat_map(|it| &it.partitions);
+            partitions.flat_map(|(id, it)| it.gaps.iter().map(|gap| span(*id, gap))).collect()
+        });
+        SourceStream {
+            name: stream.name().to_owned(),
+            identity: stream.stored.identity,
+            subject: stream.agreed.subject.to_string(),
+            partitions: u32::try_from(stream.agreed.partitions.len()).unwrap_or(u32::MAX),
+            settings: encode_settings(&settings::told(&self.here().applied(&stream.agreed.overrides))),
+            generation: stream.stored.generation,
+            source_cluster: stream.stored.mirrored.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
+            conflicts: stream.stored.conflicts.clone(),
+            own_settings: stream.stored.own_settings.clone(),
+            gaps,
+        }
+    }
+
+    /// The positions that the caller may see.
+    ///
+    /// # Errors
+    /// When a server that keeps some does not answer.
+    pub async fn positions(&self, caller: &Caller, request: PositionsRequest) -> Result<PositionsResponse, LinkError> {
+        self.check_ready()?;
+        let streams =
+            request.streams.into_iter().filter(|name| caller.may(Need::on(Action::Subscribe, name))).collect();
+        let may_see = |it: &Positions| match it.kind {
+            PositionKind::Cursor if group_of_cursor(&it.name).is_none() => {
+                caller.may(Need::on(Action::FetchCursor, &it.stream))
+            }
+            _ => caller.may(Need::on(Action::DescribeConsumerGroups, group_name(it))),
+        };
+        let groups =
+            Vec::from_iter(self.all_positions(&streams).await?.into_iter().filter(may_see).map(positions_to_wire));
+        let answer = PositionsResponse { digest: 0, groups };
+        let digest = crc32fast::hash(format!("{:?}", Vec::from_iter(answer.groups.iter().map(sorted))).as_bytes());
+        Ok(PositionsResponse {
+            digest,
+            groups: if request.known_digest == Some(digest) { Vec::new() } else { answer.groups },
+        })
+    }
+
+    /// The positions of this cluster, one entry for each group and stream.
+    pub(crate) async fn all_positions(&self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
+        let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
+        let question = LinkQuestion { positions }.encode_to_vec().into();
+        let mut all = self.here().queue_positions(streams).await?;
+        for answer in self.here().ask(&self.here().keepers_of_positions()?, question).await {
+            let answer = answer.and_then(|bytes| LinkAnswer::decode(bytes).ok()).filter(|it| !it.is_partial);
+            let answer =
+                answer.ok_or_else(|| LinkError::unavailable("a server that keeps positions does not answer"))?;
+            all.extend(answer.groups.into_iter().filter_map(positions_from_wire));
+        }
+        all.sort_by(|one, other| (one.kind, &one.name, &one.stream).cmp(&(other.kind, &other.name, &other.stream)));
+        // The cursors of one group are spread over the servers.
+        all.dedup_by(|later, first| {
+            let is_same = (later.kind, &later.name, &later.stream) == (first.kind, &first.name, &first.stream);
+            if is_same {
+                first.offsets.append(&mut later.offsets);
+            }
+            is_same
+        });
+        Ok(all)
+    }
+
+    /// Makes a stream a mirror of the caller, or opens it again. Returns its generation.
+    ///
+    /// # Errors
+    /// When the request does not hold.
+    pub async fn demote(&self, request: DemoteRequest) -> Result<u64, LinkError> {
+        self.check_ready()?;
+        let is_gone = self.stream(&request.stream).is_none_or(|it| it.stored.identity != request.identity);
+        if is_gone && !request.needs_link {
+            return Ok(request.generation);
+        }
+        let is_linked = self.link_to(&request.cluster_id).is_some();
+        let changed = self.change_stream(&request.stream, |stream| {
+            if !self.may_travel(stream.name())
+                || stream.stored.mirrored.is_none() && stream.agreed.overrides.topic_configs.is_mirror()
+            {
+                return Err(LinkError::Refused("the stream takes no publishers there".to_owned()));
+            }
+            roles::demote(&mut stream.stored, &request, is_linked).map_err(LinkError::Refused)
+        });
+        Ok(changed.await?.stored.generation)
+    }
+}
+
+/// The name under which operators and rules know it.
+pub(crate) fn group_name(positions: &Positions) -> &str {
+    group_of_cursor(&positions.name).filter(|_| positions.kind == PositionKind::Cursor).unwrap_or(&positions.name)
+}
+
+pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
+    KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name)
+}
+
+/// The order of a map's entries differs from one answer to the next.
+fn sorted(wire: &GroupPositions) -> impl std::fmt::Debug {
+    (&wire.kind, &wire.name, &wire.stream, &wire.partitions, &wire.offsets, BTreeSet::from_iter(&wire.settings))
+}
+
+pub(crate) fn positions_to_wire(
+    Positions { kind, name, stream, offsets, has_members, queue }: Positions,
+) -> GroupPositions {
+    let QueueFacts { settings, is_share_group, has_kafka_defaults, has_worked } = queue;
+    let (kind, settings, (partitions, offsets)) =
+        (kind_name(kind).to_owned(), settings.into_iter().collect(), offsets.into_iter().unzip());
+    GroupPositions {
+        kind,
+        name,
+        stream,
+        partitions,
+        offsets,
+        has_members,
+        settings,
+        is_share_group,
+        has_kafka_defaults,
+        has_worked,
+    }
+}
+
+/// `None` for a kind of a later release.
+pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
+    let GroupPositions { name, stream, has_members, is_share_group, has_kafka_defaults, has_worked, .. } = wire;
+    let queue =
+        QueueFacts { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults, has_worked };
+    let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
+    Some(Positions {
+        kind,
+        name,
+        stream,
+        offsets: wire.partitions.into_iter().zip(wire.offsets).collect(),
+        has_members,
+        queue,
+    })
+}

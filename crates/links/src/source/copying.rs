@@ -1,0 +1,299 @@
+//! The source's side of a `Copy` call. Each partition has a task, and they take turns at the caller's credit.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::{Action, Limit};
+use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
+use liftbridge_commitlog::{Batch, BatchError, BatchRole};
+use liftbridge_gate::{Caller, Meter, Need};
+use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
+use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{interval, timeout};
+use tonic::{Status, Streaming};
+
+use crate::Links;
+use crate::own_log::{ARCHIVE_PATIENCE, mark_at, new_reader};
+use crate::remote::another_cluster;
+use crate::rules::marks;
+use crate::stored::{Stream, span};
+use crate::trouble::{State, Trouble, waiting};
+
+const SIGN_INTERVAL: Duration = Duration::from_secs(10);
+/// The most bytes of one answer. On a slow link, the caller hears of the source after each.
+const PART_BYTES_MAX: usize = 64 * 1024;
+const READ_BYTES_MAX: usize = 1024 * 1024;
+const SLOTS_MAX: usize = 100_000;
+const ZSTD_LEVEL: i32 = 1;
+
+type Answers = mpsc::Sender<Result<CopyPiece, Status>>;
+
+/// What the partitions of one call share.
+struct Sender {
+    links: Arc<Links>,
+    caller: Caller,
+    answers: Answers,
+    compresses: bool,
+    credit: watch::Sender<u64>,
+    turn: Mutex<Turn>,
+}
+
+struct Turn {
+    sent_bytes: u64,
+    meter: Meter,
+}
+
+impl Links {
+    /// Serves one call until its caller leaves.
+    ///
+    /// # Errors
+    /// What ends the call.
+    pub async fn copy(
+        self: Arc<Self>,
+        caller: Caller,
+        mut requests: Streaming<CopyRequest>,
+        answers: Answers,
+    ) -> Result<(), Status> {
+        let Some(CopyRequest { cluster_id, compresses, .. }) = requests.message().await? else { return Ok(()) };
+        if cluster_id != self.broker.cluster_id() {
+            return Err(Status::failed_precondition(another_cluster(&self.broker.cluster_id()).detail));
+        }
+        let turn = Mutex::new(Turn { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
+        let sender = Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), turn });
+        let (mut tasks, mut slots, mut signs) = (JoinSet::new(), HashMap::new(), interval(SIGN_INTERVAL));
+        loop {
+            tokio::select! {
+                request = requests.message() => {
+                    let Some(CopyRequest { credit, wants, stops, .. }) = request? else { return Ok(()) };
+                    sender.credit.send_if_modified(|known| std::mem::replace(known, credit.max(*known)) < credit);
+                    if tasks.len() + wants.len() > SLOTS_MAX {
+                        return Err(Status::invalid_argument(format!("a call has at most {SLOTS_MAX} partitions")));
+                    }
+                    for want in wants {
+                        slots.insert(want.slot, tasks.spawn(sender.caller.in_turns(Arc::clone(&sender).serve(want))));
+                    }
+                    stops.iter().filter_map(|slot| slots.remove(slot)).for_each(|task| task.abort());
+                }
+                Some(ended) = tasks.join_next() => drop(ended.map(|slot| slots.remove(&slot))),
+                _ = signs.tick() => drop(sender.answers.try_send(Ok(CopyPiece::default()))),
+                () = sender.answers.closed() => return Ok(()),
+            }
+        }
+    }
+}
+
+impl From<Trouble> for CopyStop {
+    fn from(Trouble { state, detail }: Trouble) -> Self {
+        Self { state: state.name().to_owned(), detail, ..Self::default() }
+    }
+}
+
+fn unreadable(failure: impl std::fmt::Display) -> CopyStop {
+    waiting(format_args!("the source cannot read the partition: {failure}")).into()
+}
+
+impl Sender {
+    /// Returns the slot when it has ended.
+    async fn serve(self: Arc<Self>, want: CopyWant) -> u64 {
+        let refused = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
+        let stop = tokio::select! {
+            biased;
+            Err(stop) = self.follow(&want) => stop,
+            refusal = refused => State::Refused.because(format_args!("the source refuses: {refusal}")).into(),
+        };
+        let _ = self.answers.send(Ok(CopyPiece { slot: want.slot, stop: Some(stop), ..CopyPiece::default() })).await;
+        want.slot
+    }
+
+    async fn follow(&self, want: &CopyWant) -> Result<Infallible, CopyStop> {
+        let (stream, led) = self.find(want)?;
+        let mut next = match want.after_time {
+            Some(time) => {
+                led.first_stored_at(Timestamp::from_nanos(time.saturating_add(1))).await.map_err(unreadable)?
+            }
+            None if want.from_start => led.status().log_start,
+            None => self.compare(want, &stream, &led).await?,
+        };
+        // It tells the caller that the logs agree.
+        self.send_plain(self.piece(want, &stream, &led, next..next)).await?;
+        let reader = new_reader();
+        loop {
+            let changed = pin!(led.changed());
+            match led.has_more(next).await {
+                Ok(true) => next = self.send_next(want, &stream, &led, next, reader).await?,
+                Ok(false) => changed.await,
+                Err(ReadFailure::OutOfRange) if next < led.status().log_start => {
+                    let start = std::mem::replace(&mut next, led.status().log_start);
+                    self.send_plain(self.piece(want, &stream, &led, start..next)).await?;
+                }
+                Err(failure) => return Err(unreadable(failure)),
+            }
+        }
+    }
+
+    #[expect(clippy::result_large_err, reason = "it is the answer, and runs once for a slot")]
+    fn find(&self, want: &CopyWant) -> Result<(Stream, LedPartition), CopyStop> {
+        let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream));
+        let allowed =
+            allowed.map_err(|refusal| State::Refused.because(format_args!("the source refuses: {refusal}")))?;
+        self.links.check_ready().map_err(Trouble::from)?;
+        let gone = || State::SourceGone.because("the source has no such stream or partition");
+        let stream = self.links.stream(&want.stream).filter(|it| self.links.may_travel(it.name())).ok_or_else(gone)?;
+        if stream.stored.identity != want.identity {
+            return Err(State::Recreated.because("the source has another stream of this name").into());
+        }
+        let agreed = PartitionId::new(want.partition).and_then(|id| stream.agreed.partition(id)).ok_or_else(gone)?;
+        match self.links.broker.reading().led(&allowed, &want.stream, want.partition.cast_signed()) {
+            _ if agreed.paused && !agreed.paused_itself => {
+                Err(State::Refused.because("the partition is paused in the source: resume it there").into())
+            }
+            Ok(led) if led.id().0 == stream.agreed.id && led.has_caught_up() => Ok((stream, led)),
+            Ok(_) | Err(NotLed::NotFound | NotLed::NotLeader) => {
+                let mut stop = CopyStop::from(waiting("the partition has no leader in the source"));
+                if let Some(id) = agreed.leader.as_ref().filter(|id| *id != self.links.broker.id())
+                    && let Some(leader) = self.links.here().state(|state| state.brokers().get(id).cloned())
+                {
+                    stop.leader = id.to_string();
+                    stop.leader_address = HostPort { host: leader.host, port: leader.port }.to_string();
+                }
+                Err(stop)
+            }
+        }
+    }
+
+    /// Holds the caller's log against this one. Returns where the copy goes on.
+    async fn compare(&self, want: &CopyWant, stream: &Stream, led: &LedPartition) -> Result<Offset, CopyStop> {
+        let (next, status) = (Offset::new(want.next), led.status());
+        let is_shorter = next > status.log_end && led.has_more(next).await == Err(ReadFailure::OutOfRange);
+        if next > led.readable_end() && (!is_shorter || stream.stored.mirrored.is_some()) {
+            return Err(waiting("the source is behind this cluster").into());
+        }
+        let (partition, is_compacted) =
+            (led.id().1, self.links.here().applied(&stream.agreed.overrides).compact_enabled);
+        let gaps = self.links.notes(stream, partition).gaps;
+        let agrees = match want.mark {
+            _ if is_shorter => false,
+            Some(theirs) => marks::fits(mark_at(led, Offset::new(theirs.offset)).await?, &theirs, &gaps, is_compacted),
+            None => true,
+        };
+        if agrees {
+            return Ok(next);
+        }
+        let detail = match is_shorter {
+            true => format!("partition {partition} ends at {} in the source, before offset {next}", status.log_end),
+            false => format!("the source has other messages in partition {partition}, before offset {next}"),
+        };
+        let gap = gaps.iter().rfind(|gap| gap.start < next).map(|gap| span(partition, gap));
+        Err(CopyStop { gap, ..State::Parted.because(detail).into() })
+    }
+
+    fn piece(
+        &self,
+        want: &CopyWant,
+        stream: &Stream,
+        led: &LedPartition,
+        offsets: std::ops::Range<Offset>,
+    ) -> CopyPiece {
+        // In this order: once the partition refuses publishers, only markers can move its end.
+        let refuses = stream.stored.mirrored.is_some() && self.links.here().version() >= stream.version;
+        let (status, end) = (led.status(), led.readable_end());
+        let is_final = refuses && stream.stored.handover.is_none() && end == status.log_end && led.is_still_led();
+        let (start, next, final_in) =
+            (offsets.start.get(), offsets.end.get(), is_final.then_some(stream.stored.generation));
+        CopyPiece { slot: want.slot, start, next, end: end.get(), final_in, ..CopyPiece::default() }
+    }
+
+    async fn send_plain(&self, piece: CopyPiece) -> Result<(), CopyStop> {
+        self.answers.send(Ok(piece)).await.map_err(|_| waiting("the caller has left").into())
+    }
+
+    /// Sends one read. Returns the offset after it.
+    async fn send_next(
+        &self,
+        want: &CopyWant,
+        stream: &Stream,
+        led: &LedPartition,
+        start: Offset,
+        reader: u64,
+    ) -> Result<Offset, CopyStop> {
+        let mut turn = self.turn.lock().await;
+        let bytes_max = self.room(&turn).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
+        let read = match led.read_for_copy(start, bytes_max, reader).await {
+            Ok(read) if read.is_on_its_way => {
+                drop(turn);
+                let _ = timeout(ARCHIVE_PATIENCE, led.wait_for_block(start, reader)).await;
+                return led.archive_outage().map(unreadable).map_or(Ok(start), Err);
+            }
+            Ok(read) => read,
+            Err(ReadFailure::OutOfRange) => return Ok(start),
+            Err(ReadFailure::Damaged(offsets)) => {
+                return self.send_plain(self.piece(want, stream, led, start..offsets.end)).await.map(|()| offsets.end);
+            }
+            Err(failure) => return Err(unreadable(failure)),
+        };
+        let Outgoing { bytes, end, message_count, is_packed } =
+            Outgoing::of(&read.batches, start, want.is_merge).map_err(unreadable)?;
+        drop(read);
+        led.count_delivered(message_count, bytes.len() as u64);
+        let (mut piece, delay) = (self.piece(want, stream, led, start..end), turn.meter.spend(bytes.len() as u64));
+        let packed = (self.compresses && !is_packed).then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()).flatten();
+        let packed = packed.filter(|packed| packed.len() < bytes.len());
+        piece.plain_bytes = packed.as_ref().map_or(0, |_| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+        let mut rest = Bytes::from(packed.unwrap_or(bytes));
+        loop {
+            let room = self.room(&turn).await;
+            // A task that is stopped here has neither sent nor counted its part.
+            let place = self.answers.reserve().await.map_err(|_| waiting("the caller has left"))?;
+            let batches = rest.split_to(rest.len().min(room).min(PART_BYTES_MAX));
+            turn.sent_bytes += batches.len() as u64;
+            place.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
+            if rest.is_empty() {
+                futures_util::future::OptionFuture::from(delay).await;
+                return Ok(end);
+            }
+        }
+    }
+
+    /// Waits for credit.
+    async fn room(&self, turn: &Turn) -> usize {
+        let credit = self.credit.subscribe().wait_for(|credit| *credit > turn.sent_bytes).await.map_or(0, |it| *it);
+        usize::try_from(credit.saturating_sub(turn.sent_bytes)).unwrap_or(usize::MAX)
+    }
+}
+
+/// The batches of one read as they travel: without transactions.
+struct Outgoing {
+    /// Empty if the offsets up to `end` are lost.
+    bytes: Vec<u8>,
+    end: Offset,
+    message_count: u64,
+    /// Whether all batches are compressed.
+    is_packed: bool,
+}
+
+impl Outgoing {
+    fn of(batches: &[Batch], start: Offset, is_merge: bool) -> Result<Self, BatchError> {
+        let room = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let mut all = Self { bytes: Vec::with_capacity(room), end: start, message_count: 0, is_packed: true };
+        for (index, batch) in batches.iter().enumerate() {
+            if batch.role() == BatchRole::Lost {
+                all.end = if index == 0 { batch.header().end_offset() } else { all.end };
+                break;
+            }
+            // What a merge has brought makes no second hop. Its header still tells the offsets and times.
+            let batch = if is_merge && batch.is_merged() { batch.emptied() } else { batch.clone() };
+            let Some(batch) = batch.part(&(start..Offset::MAX))?.map(Batch::into_plain).transpose()? else { continue };
+            all.bytes.extend_from_slice(batch.bytes());
+            all.is_packed &= batch.codec() != Codec::None;
+            all.message_count += u64::from(batch.header().record_count);
+            all.end = batch.header().end_offset();
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,150 @@
+//! The controller's part of one link. Each round begins with what the metadata and the source say, so any controller
+//! can go on after another.
+
+mod adopting;
+mod following;
+mod handovers;
+mod positions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_proto::v1::stored_stream::Handover;
+use liftbridge_proto::v1::{DescribeSourceRequest, LinkedStreamStatus, SourceDescription, SourceStream};
+use liftbridge_types::StreamId;
+use tokio::time::Instant;
+
+pub(crate) use self::adopting::{Chosen, refused};
+pub(crate) use self::following::chosen_by;
+use crate::Links;
+use crate::remote::Remote;
+use crate::stored::{Link, Stream};
+use crate::trouble::{State, Trouble};
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Publishers wait while a stream is switched.
+const SWITCH_INTERVAL: Duration = Duration::from_millis(50);
+/// A right at the source can change without a new version there.
+const DESCRIPTION_AGE_MAX: Duration = Duration::from_mins(1);
+
+pub(crate) struct Steward {
+    links: Arc<Links>,
+    link: Arc<Link>,
+    remote: Arc<Remote>,
+    source: SourceDescription,
+    asked: Option<(Vec<String>, Instant)>,
+    /// The versions here and there at which all streams were in line with the source.
+    followed: Option<(u64, u64)>,
+    /// What the last look at the streams has found, by their names here.
+    of_streams: Findings,
+    /// The switches for which the source is demoted, by generation.
+    demoted: BTreeMap<StreamId, u64>,
+    positions: positions::Copied,
+}
+
+/// What a round has found, by stream. The empty name stands for the link.
+#[derive(Clone, Default)]
+struct Findings(BTreeMap<String, LinkedStreamStatus>);
+
+impl Findings {
+    fn of(&mut self, stream: &str) -> &mut LinkedStreamStatus {
+        self.0.entry(stream.to_owned()).or_default()
+    }
+
+    fn add(&mut self, stream: &str, Trouble { state, detail }: Trouble) {
+        let found = self.of(stream);
+        if found.state.is_empty() || State::named(&found.state) < state {
+            (found.state, found.detail) = (state.name().to_owned(), detail);
+        }
+    }
+}
+
+impl Steward {
+    pub(crate) fn new(links: &Arc<Links>, link: &Arc<Link>) -> Self {
+        let (source, asked, followed, of_streams, demoted, positions) = Default::default();
+        let (links, remote, link) = (Arc::clone(links), links.remote(link), Arc::clone(link));
+        Self { links, link, remote, source, asked, followed, of_streams, demoted, positions }
+    }
+
+    pub(crate) async fn run(mut self) {
+        loop {
+            let (version, mut findings) = (self.links.here().version(), Findings::default());
+            let cluster_id = &self.link.stored.cluster_id;
+            let mut streams = self.links.linked_streams();
+            streams
+                .retain(|it| it.sources_in(cluster_id).chain(&it.stored.rival).any(|it| it.cluster_id == *cluster_id));
+            let is_switching = streams.iter().any(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(_))));
+            let outcome = Box::pin(self.round(&streams, version, &mut findings)).await;
+            let pause = if is_switching && outcome.is_ok() { SWITCH_INTERVAL } else { ROUND_INTERVAL };
+            findings.add("", outcome.err().unwrap_or_else(|| State::Connected.because("")));
+            self.show(findings);
+            // An operator's command is carried out at once.
+            let _ = tokio::time::timeout(pause, self.links.here().version_after(version)).await;
+            tokio::time::sleep(SWITCH_INTERVAL).await;
+        }
+    }
+
+    async fn round(&mut self, streams: &[Stream], version: u64, findings: &mut Findings) -> Result<(), Trouble> {
+        // What is ready before the source is asked has its last partitions and positions afterwards.
+        let ready = Vec::from_iter(streams.iter().filter(|it| self.links.is_ready_to_switch(it)));
+        self.give_up_late_switches(streams).await?;
+        self.describe(streams).await?;
+        self.demote(streams, findings).await;
+        if self.followed != Some((version, self.source.version)) {
+            self.of_streams = Findings::default();
+            if self.follow(streams).await {
+                self.followed = Some((version, self.source.version));
+            }
+        }
+        for (name, found) in &self.of_streams.0 {
+            findings.of(name).notes.clone_from(&found.notes);
+            if !found.state.is_empty() {
+                findings.add(name, State::named(&found.state).because(&found.detail));
+            }
+        }
+        self.inherit_gaps(streams).await?;
+        self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(|Trouble { state, detail }| {
+            state.because(format_args!("the positions of groups are not copied: {detail}"))
+        })?;
+        self.finish_switches(&ready).await
+    }
+
+    async fn describe(&mut self, streams: &[Stream]) -> Result<(), Trouble> {
+        let stored = &self.link.stored;
+        let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
+        let names = streams.iter().flat_map(|it| it.sources_in(&stored.cluster_id)).map(|it| &it.stream);
+        let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
+        let is_known =
+            self.asked.as_ref().is_some_and(|(asked, at)| *asked == patterns && at.elapsed() < DESCRIPTION_AGE_MAX);
+        let known_version = if is_known { self.source.version } else { 0 };
+        let mut found =
+            self.remote.describe(DescribeSourceRequest { patterns: patterns.clone(), known_version }).await?;
+        if found.version != known_version {
+            found.streams.sort_by(|one, other| one.name.cmp(&other.name));
+            (self.source, self.asked, self.followed) = (found, Some((patterns, Instant::now())), None);
+        }
+        Ok(())
+    }
+
+    /// The stream in the source that this one mirrors, if it is still the same.
+    fn source_of(&self, mirror: &Stream) -> Option<&SourceStream> {
+        let source = mirror.stored.mirrored.as_ref().filter(|it| it.cluster_id == self.link.stored.cluster_id)?;
+        self.described(&source.stream).filter(|it| it.identity == source.identity)
+    }
+
+    fn described(&self, name: &str) -> Option<&SourceStream> {
+        self.source.streams.get(self.source.streams.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
+    }
+
+    fn show(&self, findings: Findings) {
+        let (now, mut board) = (self.links.here().now().as_nanos(), self.links.board.lock());
+        let before = board.findings.remove(&self.link.name).unwrap_or_default();
+        let before = BTreeMap::from_iter(before.iter().map(|it| ((&it.stream, &it.state), it.since)));
+        let shown = findings.0.into_iter().map(|(stream, found)| {
+            let since = before.get(&(&stream, &found.state)).copied().unwrap_or(now);
+            LinkedStreamStatus { link: self.link.name.clone(), stream, since, ..found }
+        });
+        board.findings.insert(self.link.name.clone(), shown.collect());
+    }
+}

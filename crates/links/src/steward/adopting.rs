@@ -1,0 +1,214 @@
+//! Makes mirrors and merges for the streams that a link's patterns choose.
+
+use std::time::Duration;
+
+use liftbridge_broker::LinkError;
+use liftbridge_metadata_raft::{Command, CreateStream, LinkCommand, ReplicaCount, decode_settings};
+use liftbridge_proto::v1::{LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{PartitionId, SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp};
+use prost::Message;
+
+use crate::Links;
+use crate::rules::conflicts::Conflicts;
+use crate::rules::settings;
+use crate::stored::Stream;
+
+const DEFAULT_REPLICAS: u32 = 3;
+const COMPACTED_MERGES_MAX: usize = 16;
+/// For how long a stream of conflicts or strays recognises a message that comes again.
+const SIDE_STREAM_WINDOW: Duration = Duration::from_mins(10);
+
+/// A stream of a source, and the pattern that has chosen it.
+#[derive(Clone, Copy)]
+pub(crate) struct Chosen<'a> {
+    pub(crate) cluster: &'a SourceDescription,
+    pub(crate) stream: &'a SourceStream,
+    pub(crate) options: &'a LinkPattern,
+}
+
+impl Chosen<'_> {
+    pub(crate) fn name_here(&self) -> String {
+        if self.options.rename.is_empty() {
+            self.stream.name.clone()
+        } else {
+            self.options.rename.replace('%', &self.stream.name)
+        }
+    }
+
+    pub(crate) fn settings(&self) -> Result<SettingOverrides, LinkError> {
+        decode_settings(&self.stream.settings)
+            .map_err(|error| refused(format_args!("its settings cannot be read: {error}")))
+    }
+
+    fn source(&self) -> StoredSource {
+        StoredSource {
+            cluster_id: self.cluster.cluster_id.clone(),
+            stream: self.stream.name.clone(),
+            identity: self.stream.identity,
+            options: Some(self.options.clone()),
+            old_partitions: if self.stream.identity < self.options.since { self.stream.partitions } else { 0 },
+            ..StoredSource::default()
+        }
+    }
+}
+
+pub(crate) fn refused(reason: impl std::fmt::Display) -> LinkError {
+    LinkError::Refused(reason.to_string())
+}
+
+impl Links {
+    /// Creates a mirror. Its name must be free.
+    pub(crate) async fn create_mirror(&self, name: &str, chosen: Chosen<'_>) -> Result<(), LinkError> {
+        let mut stream = self.new_stream(name, chosen)?;
+        stream.at = Timestamp::from_nanos(chosen.stream.identity);
+        self.here().set_mirror(&mut stream.overrides, true);
+        let (identity, generation) = (chosen.stream.identity, chosen.stream.generation);
+        let stored = StoredStream { identity, generation, mirrored: Some(chosen.source()), ..StoredStream::default() };
+        self.here().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+    }
+
+    /// Makes a mirror of a stream that is here already: a restored copy, or the empty registry.
+    pub(crate) async fn adopt_mirror(&self, mut own: Stream, chosen: Chosen<'_>) -> Result<(), LinkError> {
+        if own.name() == SCHEMAS.name && own.stored.identity != chosen.stream.identity {
+            let logs = self.here().committed([(own.agreed.id, PartitionId::default())].into()).await;
+            if logs.first().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?.1.end.get() > 0 {
+                return Err(refused("the registry of this cluster is not empty"));
+            }
+            (own.stored.identity, own.stored.generation) = (chosen.stream.identity, chosen.stream.generation);
+        }
+        if own.stored.identity != chosen.stream.identity {
+            return Err(refused("another stream has that name here: give the mirror another one with `--as`"));
+        }
+        let is_filled = own.stored.mirrored.is_none() && own.agreed.overrides.topic_configs.is_mirror();
+        if is_filled || !own.stored.merged.is_empty() || own.stored.handover.is_some() {
+            return Err(refused("a restore, a bridge, a merge or a change of its writer is at work on it"));
+        }
+        if own.stored.mirrored.is_none()
+            && (own.version > 0 || chosen.stream.source_cluster == self.broker.cluster_id())
+        {
+            return Err(refused("this cluster is its source: see `links switch` and `links rejoin`"));
+        }
+        own.stored.mirrored = Some(chosen.source());
+        self.put_stream(&own, SettingOverrides::default()).await
+    }
+
+    /// Adds a merge to a stream, which is created if necessary.
+    pub(crate) async fn add_merge(&self, name: &str, chosen: Chosen<'_>) -> Result<(), LinkError> {
+        let theirs = chosen.settings()?;
+        if chosen.stream.name == SCHEMAS.name || theirs.optimistic_concurrency_control == Some(true) {
+            return Err(refused("a registry, or a stream with concurrency control, cannot be merged"));
+        }
+        let new = self.new_stream(name, chosen)?;
+        if self.stream(name).is_none() {
+            self.here().commit(Command::CreateStream(new)).await?;
+        }
+        let changed = self.change_stream(name, |own| {
+            let applied = self.here().applied(&own.agreed.overrides);
+            let (identity, merged) = (chosen.stream.identity, &own.stored.merged);
+            if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
+                return Err(refused("it is a mirror here, or has concurrency control"));
+            }
+            if theirs.encryption == Some(true) && !applied.encryption && !chosen.options.is_unencrypted {
+                return Err(refused("it is encrypted there, and not here: allow that with `--unencrypted`"));
+            }
+            let is_other =
+                |it: &&StoredSource| it.cluster_id != chosen.cluster.cluster_id || it.stream != chosen.stream.name;
+            if own.stored.identity == identity || merged.iter().filter(is_other).any(|it| it.identity == identity) {
+                return Err(refused("it has the messages of that stream already"));
+            }
+            if applied.compact_enabled && merged.iter().filter(is_other).count() >= COMPACTED_MERGES_MAX {
+                return Err(refused(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
+            }
+            let usual = if applied.compact_enabled { Conflicts::Latest } else { Conflicts::All };
+            let present = Conflicts::named(&own.stored.conflicts).filter(|_| !merged.is_empty());
+            let rule = Conflicts::named(&chosen.options.conflicts).or(present).unwrap_or(usual);
+            if rule == Conflicts::All && applied.compact_enabled {
+                return Err(refused("with `--conflicts all`, compaction would keep another value in each cluster"));
+            }
+            match merged.iter().position(|it| !is_other(&it)) {
+                Some(known) => own.stored.merged[known].options = Some(chosen.options.clone()),
+                None => own.stored.merged.push(chosen.source()),
+            }
+            rule.name().clone_into(&mut own.stored.conflicts);
+            Ok(())
+        });
+        changed.await.map(drop)
+    }
+
+    fn new_stream(&self, name: &str, chosen: Chosen<'_>) -> Result<CreateStream, LinkError> {
+        let (theirs, options) = (chosen.settings()?, chosen.options);
+        if self.broker.is_servers_stream(name)
+            || name.starts_with("__") && name != chosen.stream.name
+            || name == SCHEMAS.name
+        {
+            return Err(refused("that name belongs to the servers"));
+        }
+        self.check_schemas(&theirs, chosen)?;
+        let old_name = (name != chosen.stream.name).then_some(chosen.stream.name.as_str());
+        let mut overrides = settings::followed(&theirs, &SettingOverrides::default(), options, old_name);
+        if theirs.encryption == Some(true) && !options.is_unencrypted {
+            if !self.here().has_master_key() {
+                return Err(refused("it is encrypted there, and this cluster has no master key: see `--unencrypted`"));
+            }
+            overrides.encryption = Some(true);
+        }
+        let subject = if chosen.stream.subject == chosen.stream.name { name } else { &chosen.stream.subject };
+        Ok(CreateStream {
+            name: StreamName::new(name).map_err(refused)?,
+            subject: Subject::new(subject).map_err(refused)?,
+            group: None,
+            partitions: chosen.stream.partitions,
+            replicas: if options.replicas == 0 {
+                ReplicaCount::UpTo(DEFAULT_REPLICAS)
+            } else {
+                ReplicaCount::Exactly(options.replicas)
+            },
+            overrides,
+            at: self.here().now(),
+        })
+    }
+
+    /// The ids of two registries mean different schemas.
+    pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, chosen: Chosen<'_>) -> Result<(), LinkError> {
+        let is_checked = theirs.topic_configs.iter().any(|(name, _)| SchemaSettings::has_config(name));
+        let registry = self.here().schema_registry();
+        let is_mirrored = self.stream(SCHEMAS.name).is_some_and(|it| it.version > 0);
+        if !is_checked
+            || chosen.options.ignores_schemas
+            || is_mirrored
+            || registry.contains("://") && registry == chosen.cluster.schema_registry
+        {
+            return Ok(());
+        }
+        Err(refused(
+            "it has a schema check, and the clusters have two registries: mirror `__schemas`, or see `--ignore-schemas`",
+        ))
+    }
+
+    /// The stream `NAME.suffix`, for messages that `NAME` does not keep. It is created if necessary.
+    pub(crate) async fn make_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
+        let name = format!("{}.{suffix}", of.name());
+        if self.stream(&name).is_none() {
+            let (encryption, duplicate_window) = (of.agreed.overrides.encryption, Some(SIDE_STREAM_WINDOW));
+            let stream = CreateStream {
+                name: StreamName::new(&name).map_err(refused)?,
+                subject: Subject::new(&name).map_err(refused)?,
+                group: None,
+                partitions: 1,
+                replicas: of.agreed.replicas,
+                overrides: SettingOverrides {
+                    encryption,
+                    duplicate_window,
+                    compact_enabled: Some(false),
+                    ..SettingOverrides::default()
+                },
+                at: self.here().now(),
+            };
+            let created = self.here().commit(Command::CreateStream(stream)).await;
+            // Another partition may have been first.
+            created.map_err(LinkError::unavailable).or_else(|error| self.stream(&name).map(drop).ok_or(error))?;
+        }
+        Ok(name)
+    }
+}

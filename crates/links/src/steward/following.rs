@@ -1,0 +1,187 @@
+//! Keeps linked streams in line with their sources: new streams, partitions, settings, and the gaps of takeovers.
+
+use std::collections::BTreeSet;
+
+use liftbridge_broker::LinkError;
+use liftbridge_metadata_raft::{AddPartitions, Command};
+use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{Offset, PartitionId, SettingOverrides, matches_name};
+
+use super::Steward;
+use super::adopting::Chosen;
+use crate::rules::conflicts::Conflicts;
+use crate::rules::settings;
+use crate::stored::Stream;
+use crate::trouble::{State, Trouble};
+
+/// The most partitions of one source that a merge takes.
+const SOURCE_PARTITIONS_MAX: u32 = 100_000;
+
+impl Steward {
+    /// Returns whether nothing has to be tried again.
+    pub(super) async fn follow(&mut self, streams: &[Stream]) -> bool {
+        let mut outcomes = self.adopt().await;
+        for stream in streams {
+            let outcome = match self.source_of(stream) {
+                Some(source) => self.follow_mirror(stream, source).await,
+                None => self.follow_merges(stream).await,
+            };
+            outcomes.push((stream.name().to_owned(), outcome));
+        }
+        let mut is_done = true;
+        for (name, trouble) in outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
+            is_done &= trouble.state != State::Waiting;
+            self.of_streams.add(&name, trouble);
+        }
+        is_done
+    }
+
+    /// Takes the new streams of the source.
+    async fn adopt(&self) -> Vec<(String, Result<(), Trouble>)> {
+        let (links, stored, mut outcomes) = (&self.links, &self.link.stored, Vec::new());
+        let mut identities = links.identities();
+        for stream in self.source.streams.iter().filter(|it| it.name != SCHEMAS.name) {
+            let choose =
+                |patterns| chosen_by(patterns, stream).map(|options| Chosen { cluster: &self.source, stream, options });
+            if let Some(chosen) = choose(&stored.merges) {
+                let name = chosen.name_here();
+                let is_merged = |own: Stream| own.sources_in(&stored.cluster_id).any(|it| it.stream == stream.name);
+                if !links.stream(&name).is_some_and(is_merged) {
+                    outcomes.push((name.clone(), links.add_merge(&name, chosen).await.map_err(Trouble::from)));
+                }
+            } else if let Some(chosen) = choose(&stored.mirrors)
+                && stream.source_cluster != links.broker.cluster_id()
+                && identities.insert(stream.identity)
+            {
+                let name = chosen.name_here();
+                let outcome = match links.stream(&name) {
+                    None => links.create_mirror(&name, chosen).await.map_err(Trouble::from),
+                    // A mirror whose source was created again says so by itself.
+                    Some(own) if own.sources_in(&stored.cluster_id).next().is_some() => Ok(()),
+                    Some(_) => {
+                        Err(State::Refused.because("it is not mirrored, because another stream has its name here"))
+                    }
+                };
+                outcomes.push((name, outcome));
+            }
+        }
+        outcomes
+    }
+
+    async fn follow_mirror(&self, own: &Stream, source: &SourceStream) -> Result<(), Trouble> {
+        let (links, agreed) = (&self.links, &own.agreed);
+        if source.source_cluster == links.broker.cluster_id() {
+            return if own.stored.handover.is_some() {
+                Ok(())
+            } else {
+                Err(State::NoWriter.because("both clusters mirror each other"))
+            };
+        }
+        if source.partitions as usize > agreed.partitions.len() {
+            let command = AddPartitions { name: agreed.name.clone(), partitions: source.partitions };
+            links.here().commit(Command::AddPartitions(command)).await?;
+        }
+        let mut options = own.stored.mirrored.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
+        // Otherwise the short retention of a mirror would empty its former source after a switch.
+        if own.stored.was_source {
+            options.own_settings.extend(own.stored.own_settings.iter().chain(&source.own_settings).cloned());
+        }
+        let chosen = Chosen { cluster: &self.source, stream: source, options: &options };
+        let (theirs, old_name) = (chosen.settings()?, (own.name() != source.name).then_some(source.name.as_str()));
+        let mut changes = settings::followed(&theirs, &agreed.overrides, &options, old_name);
+        let [before, after] =
+            [&agreed.overrides, &agreed.overrides.changed_by(&changes)].map(|it| links.here().applied(it));
+        if own.name() == SCHEMAS.name || before == after {
+            changes = SettingOverrides::default();
+        }
+        let mut changed = own.clone();
+        if own.stored.handover.is_none() {
+            changed.stored.generation = own.stored.generation.max(source.generation);
+        }
+        if changes != SettingOverrides::default() || changed.stored != own.stored {
+            links.put_stream(&changed, changes).await?;
+        }
+        // A former source has had these messages all along.
+        Ok(if own.stored.was_source { Ok(()) } else { links.check_schemas(&theirs, chosen) }?)
+    }
+
+    /// Gives each new partition of a source its place here. That never changes, because the position is in its log.
+    async fn follow_merges(&self, own: &Stream) -> Result<(), Trouble> {
+        let changed = self.links.change_stream(own.name(), |own| {
+            let (count, rule) =
+                (u32::try_from(own.agreed.partitions.len()).unwrap_or(u32::MAX).max(1), &own.stored.conflicts);
+            let is_compacted = self.links.here().applied(&own.agreed.overrides).compact_enabled;
+            for merged in own.stored.merged.iter_mut().filter(|it| it.cluster_id == self.link.stored.cluster_id) {
+                let Some(source) = self.described(&merged.stream).filter(|it| it.identity == merged.identity) else {
+                    continue;
+                };
+                merged.obstacle = obstacle(source, rule, count, is_compacted).unwrap_or_default();
+                place_partitions(merged, source, count);
+            }
+            Ok::<_, LinkError>(())
+        });
+        Ok(changed.await.map(drop)?)
+    }
+
+    /// A mirror has the gaps of its source, once it has copied them. They are no lag here either.
+    pub(super) async fn inherit_gaps(&self, streams: &[Stream]) -> Result<(), Trouble> {
+        for (own, source) in streams.iter().filter_map(|own| Some((own, self.source_of(own)?))) {
+            let gaps = source
+                .gaps
+                .iter()
+                .filter_map(|it| Some((PartitionId::new(it.partition)?, Offset::new(it.start)..Offset::new(it.end))));
+            let new =
+                Vec::from_iter(gaps.filter(|(partition, gap)| {
+                    !gap.is_empty() && !self.links.notes(own, *partition).gaps.contains(gap)
+                }));
+            if new.is_empty() {
+                continue;
+            }
+            let logs =
+                self.links.here().committed(BTreeSet::from_iter(new.iter().map(|(id, _)| (own.agreed.id, *id)))).await;
+            for (partition, gap) in new {
+                // A log with more strays than the gap has offsets has not copied it.
+                let is_stray = self.links.notes(own, partition).stored.strays_end > gap.end.get();
+                if !is_stray && logs.iter().any(|((_, id), log)| *id == partition && log.end >= gap.end) {
+                    let noted = self.links.note(own, partition, |notes| {
+                        notes.gaps.retain(|known| known.end <= gap.start || known.start >= gap.end);
+                        notes.gaps.push(gap.clone());
+                        notes.gaps.sort_by_key(|gap| gap.start);
+                    });
+                    noted.await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A name goes before a pattern. No pattern takes the conflicts of a merge: each cluster has its own.
+pub(crate) fn chosen_by<'a>(patterns: &'a [LinkPattern], stream: &SourceStream) -> Option<&'a LinkPattern> {
+    let fits = |it: &&LinkPattern| matches_name(&it.pattern, &stream.name) && !stream.name.ends_with(".conflicts");
+    patterns.iter().find(|it| it.pattern == stream.name).or_else(|| patterns.iter().find(fits))
+}
+
+fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bool) -> Option<String> {
+    let keeps_all = rule == Conflicts::All.name();
+    if !source.conflicts.is_empty() && source.conflicts != rule {
+        return Some(format!(
+            "`--conflicts` is `{:.16}` there and `{rule}` here: give both the same rule",
+            source.conflicts
+        ));
+    }
+    if keeps_all && is_compacted {
+        return Some("the stream is compacted now: run `links merge` with `--conflicts latest`".to_owned());
+    }
+    (!keeps_all && source.partitions != partitions).then(|| {
+        format!("the stream has {} partitions there and {partitions} here: add the missing ones", source.partitions)
+    })
+}
+
+fn place_partitions(merged: &mut StoredSource, source: &SourceStream, count: u32) {
+    if merged.obstacle.is_empty() {
+        let new = (0..source.partitions.min(SOURCE_PARTITIONS_MAX)).skip(merged.targets.len());
+        merged.targets.extend(new.map(|partition| partition % count));
+    }
+}

@@ -1,0 +1,121 @@
+//! The controller's steps of a switch and of a takeover. At most one cluster is writable during a switch: the source is
+//! demoted before this cluster opens, and this cluster has given up for good before the source opens again.
+
+use liftbridge_broker::LinkError;
+use liftbridge_proto::v1::stored_stream::Handover;
+use liftbridge_types::SettingOverrides;
+use liftbridge_types::internal_streams::SCHEMAS;
+
+use super::{Findings, Steward};
+use crate::Links;
+use crate::rules::roles;
+use crate::stored::Stream;
+use crate::trouble::{State, Trouble};
+
+impl Links {
+    fn is_ready(&self, stream: &Stream) -> bool {
+        let mut partitions = stream.agreed.numbered_partitions();
+        partitions.all(|(id, _)| self.notes(stream, id).stored.ready_in == stream.stored.generation)
+    }
+
+    pub(super) fn is_ready_to_switch(&self, stream: &Stream) -> bool {
+        matches!(stream.stored.handover, Some(Handover::SwitchesUntil(_))) && self.is_ready(stream)
+    }
+
+    /// Opens the streams whose partitions have all committed their gaps. That needs neither a link nor a source. What
+    /// fails is tried again at the next look.
+    pub(crate) async fn finish_takeovers(&self) {
+        for mut stream in self.linked_streams() {
+            if matches!(stream.stored.handover, Some(Handover::TakesOver(_))) && self.is_ready(&stream) {
+                roles::open(&mut stream.stored);
+                stream.stored.skips_ids = stream.name() == SCHEMAS.name;
+            } else if stream.stored.skips_ids && self.here().skip_schema_ids().await.is_ok() {
+                stream.stored.skips_ids = false;
+            } else {
+                continue;
+            }
+            let _ = self.put_stream(&stream, SettingOverrides::default()).await;
+        }
+    }
+
+    /// Changes a stream unless it has had another handover meanwhile.
+    async fn go_on(&self, seen: &Stream, change: impl Fn(&mut Stream)) -> Result<(), LinkError> {
+        let changed = self.change_stream(seen.name(), |stream| {
+            if stream.agreed.id == seen.agreed.id
+                && (stream.stored.generation, &stream.stored.handover)
+                    == (seen.stored.generation, &seen.stored.handover)
+            {
+                change(stream);
+            }
+            Ok(())
+        });
+        changed.await.map(drop)
+    }
+}
+
+impl Steward {
+    pub(super) async fn give_up_late_switches(&self, streams: &[Stream]) -> Result<(), Trouble> {
+        let now = self.links.here().now().as_nanos();
+        for stream in
+            streams.iter().filter(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(end)) if end < now))
+        {
+            self.give_up(stream, "it did not finish in time").await?;
+        }
+        Ok(())
+    }
+
+    async fn give_up(&self, stream: &Stream, reason: &str) -> Result<(), LinkError> {
+        self.links.go_on(stream, |it| roles::begin(&mut it.stored, Handover::GivesUp(reason.to_owned()))).await
+    }
+
+    /// Tells the other cluster what its streams have become.
+    pub(super) async fn demote(&mut self, streams: &[Stream], findings: &mut Findings) {
+        self.demoted.retain(|id, _| streams.iter().any(|it| it.agreed.id == *id && it.stored.handover.is_some()));
+        for stream in streams {
+            if let Err(trouble) = self.demote_one(stream).await {
+                findings.add(stream.name(), trouble);
+            }
+        }
+    }
+
+    async fn demote_one(&mut self, stream: &Stream) -> Result<(), Trouble> {
+        let (own, links) = (&stream.stored, &self.links);
+        let other = match own.handover {
+            Some(Handover::SwitchesUntil(_)) if self.demoted.get(&stream.agreed.id) == Some(&own.generation) => None,
+            Some(Handover::SwitchesUntil(_) | Handover::GivesUp(_)) => own.mirrored.as_ref(),
+            Some(Handover::TakesOver(_)) => None,
+            None => own.rival.as_ref(),
+        };
+        let Some(other) = other.filter(|it| it.cluster_id == self.link.stored.cluster_id) else { return Ok(()) };
+        let request = roles::request(own, stream.name(), other, links.broker.cluster_id());
+        let answer = self.remote.ask(|mut it| async move { it.demote(request).await }).await;
+        let mirrors_this =
+            self.described(&other.stream).is_some_and(|it| it.source_cluster == links.broker.cluster_id());
+        match (&own.handover, answer) {
+            (_, Err(trouble)) if trouble.state == State::Waiting => return Err(trouble),
+            (Some(Handover::SwitchesUntil(_)), Ok(_)) => drop(self.demoted.insert(stream.agreed.id, own.generation)),
+            (Some(Handover::SwitchesUntil(_)), Err(trouble)) => self.give_up(stream, &trouble.detail).await?,
+            (Some(Handover::GivesUp(_)), Err(trouble)) if mirrors_this => return Err(trouble),
+            (Some(Handover::GivesUp(reason)), _) => {
+                links
+                    .go_on(stream, |it| (it.stored.handover, it.stored.failed_switch) = (None, reason.clone()))
+                    .await?;
+            }
+            (_, Err(trouble)) if !mirrors_this => return Err(State::TwoWriters.because(trouble.detail)),
+            _ => links.go_on(stream, |it| it.stored.rival = None).await?,
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish_switches(&self, ready: &[&Stream]) -> Result<(), Trouble> {
+        for stream in ready {
+            match self.source_of(stream).map(|source| source.partitions) {
+                Some(partitions) if partitions as usize > stream.agreed.partitions.len() => {
+                    self.give_up(stream, "the source has new partitions").await?
+                }
+                _ => self.links.go_on(stream, |it| roles::open(&mut it.stored)).await?,
+            }
+        }
+        Ok(())
+    }
+}

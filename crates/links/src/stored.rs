@@ -1,0 +1,201 @@
+//! Links and linked streams in the metadata. Each change names the version that was read, so none is lost.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use liftbridge_broker::{AgreedStream, LinkError};
+use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, LinkedPartition};
+use liftbridge_proto::v1::{PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
+use liftbridge_types::{Offset, PartitionId, SettingOverrides};
+use prost::Message;
+
+use crate::Links;
+
+/// How often a change is made anew because another one came first.
+const TRIES_MAX: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Link {
+    pub(crate) name: String,
+    pub(crate) version: u64,
+    pub(crate) stored: StoredLink,
+}
+
+/// A stream with what links know of it. Most streams have no entry, and are sources of generation 0.
+#[derive(Clone, Debug)]
+pub(crate) struct Stream {
+    pub(crate) agreed: Arc<AgreedStream>,
+    pub(crate) version: u64,
+    pub(crate) stored: StoredStream,
+}
+
+/// What a partition remembers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Notes {
+    version: u64,
+    pub(crate) stored: StoredPartition,
+    pub(crate) gaps: Vec<Range<Offset>>,
+}
+
+/// The metadata has checksums, and only this crate writes the values.
+fn value_of<T: Message + Default>(entry: &LinkEntry) -> T {
+    T::decode(entry.value.clone()).unwrap_or_default()
+}
+
+fn entry_of(version: u64, value: &impl Message) -> LinkEntry {
+    LinkEntry { version, value: value.encode_to_vec().into() }
+}
+
+pub(crate) fn span(partition: PartitionId, offsets: &Range<Offset>) -> PartitionSpan {
+    PartitionSpan { partition: partition.get(), start: offsets.start.get(), end: offsets.end.get() }
+}
+
+impl Stream {
+    pub(crate) fn of(state: &ClusterState, agreed: &Arc<AgreedStream>) -> Self {
+        let entry = state.links().streams.get(&agreed.name).map(|it| &it.entry).filter(|it| it.version > 0);
+        let plain = || StoredStream { identity: agreed.created_at.as_nanos(), ..StoredStream::default() };
+        let (version, stored) = entry.map_or_else(|| (0, plain()), |entry| (entry.version, value_of(entry)));
+        Self { agreed: Arc::clone(agreed), version, stored }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.agreed.name.as_str()
+    }
+
+    /// Its source in that cluster, as a mirror or as a merge.
+    pub(crate) fn sources_in(&self, cluster_id: &str) -> impl Iterator<Item = &StoredSource> {
+        self.stored.mirrored.iter().chain(&self.stored.merged).filter(move |it| it.cluster_id == cluster_id)
+    }
+
+    fn change(&self) -> ChangeLinked {
+        let (name, stream_id) = (self.agreed.name.clone(), self.agreed.id);
+        ChangeLinked { name, stream_id, entry: None, partitions: Vec::new(), changes: SettingOverrides::default() }
+    }
+}
+
+impl Notes {
+    pub(crate) fn feed(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
+        self.stored.feeds.iter().find(|it| (it.identity, it.partition) == (identity, partition))
+    }
+
+    pub(crate) fn feed_mut(&mut self, identity: i64, partition: u32) -> &mut StoredFeed {
+        let feeds = &mut self.stored.feeds;
+        let index =
+            feeds.iter().position(|it| (it.identity, it.partition) == (identity, partition)).unwrap_or_else(|| {
+                feeds.push(StoredFeed { identity, partition, ..StoredFeed::default() });
+                feeds.len() - 1
+            });
+        &mut feeds[index]
+    }
+}
+
+impl Links {
+    pub(crate) fn links(&self) -> Vec<Link> {
+        let link = |(name, entry): (&String, &LinkEntry)| Link {
+            name: name.clone(),
+            version: entry.version,
+            stored: value_of(entry),
+        };
+        self.here().state(|state| state.links().links.iter().map(link).collect())
+    }
+
+    pub(crate) fn link(&self, name: &str) -> Result<Link, LinkError> {
+        let found = self.here().state(|state| state.links().links.get(name).cloned());
+        let entry =
+            found.ok_or_else(|| LinkError::Refused(format!("there is no link `{name:.64}`: see `links add`")))?;
+        Ok(Link { name: name.to_owned(), version: entry.version, stored: value_of(&entry) })
+    }
+
+    /// A stream names its source by the id of the cluster, and there is at most one link to each.
+    pub(crate) fn link_to(&self, cluster_id: &str) -> Option<Link> {
+        self.links().into_iter().find(|link| link.stored.cluster_id == cluster_id)
+    }
+
+    pub(crate) fn stream(&self, name: &str) -> Option<Stream> {
+        self.here().state(|state| Some(Stream::of(state, state.streams().get(name)?)))
+    }
+
+    pub(crate) fn linked_streams(&self) -> Vec<Stream> {
+        self.here().state(|state| {
+            let streams = state.links().streams.keys().filter_map(|name| state.streams().get(name.as_str()));
+            streams.map(|agreed| Stream::of(state, agreed)).collect()
+        })
+    }
+
+    /// Those of all streams here.
+    pub(crate) fn identities(&self) -> BTreeSet<i64> {
+        self.here()
+            .state(|state| state.streams().iter().map(|agreed| Stream::of(state, agreed).stored.identity).collect())
+    }
+
+    pub(crate) fn notes(&self, stream: &Stream, partition: PartitionId) -> Notes {
+        self.here().state(|state| {
+            let found = state.links().streams.get(stream.name()).and_then(|it| it.partitions.get(&partition));
+            let notes = |it: &LinkedPartition| Notes {
+                version: it.entry.version,
+                stored: value_of(&it.entry),
+                gaps: it.gaps.clone(),
+            };
+            found.map(notes).unwrap_or_default()
+        })
+    }
+
+    /// Stores a link. One that is all defaults is removed.
+    pub(crate) async fn put_link(&self, Link { name, version, stored }: Link) -> Result<(), LinkError> {
+        self.here().commit(LinkCommand::Put { name, entry: entry_of(version, &stored) }).await
+    }
+
+    /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
+    pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
+        self.here().set_mirror(&mut changes, stream.stored.mirrored.is_some());
+        let entry = Some(entry_of(stream.version, &stream.stored));
+        self.here().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
+    }
+
+    /// Changes the present version of a stream, unless `change` leaves it as it is.
+    pub(crate) async fn change_stream(
+        &self,
+        name: &str,
+        change: impl Fn(&mut Stream) -> Result<(), LinkError>,
+    ) -> Result<Stream, LinkError> {
+        for _ in 0..TRIES_MAX {
+            let before =
+                self.stream(name).ok_or_else(|| LinkError::Refused(format!("there is no stream `{name:.255}`")))?;
+            let mut stream = before.clone();
+            change(&mut stream)?;
+            if stream.stored == before.stored {
+                return Ok(stream);
+            }
+            match self.put_stream(&stream, SettingOverrides::default()).await {
+                Err(LinkError::Stale) => {}
+                stored => return stored.map(|()| stream),
+            }
+        }
+        Err(LinkError::Stale)
+    }
+
+    /// The same for the notes of a partition.
+    pub(crate) async fn note(
+        &self,
+        stream: &Stream,
+        partition: PartitionId,
+        change: impl Fn(&mut Notes),
+    ) -> Result<(), LinkError> {
+        for _ in 0..TRIES_MAX {
+            let before = self.notes(stream, partition);
+            let mut notes = before.clone();
+            change(&mut notes);
+            if notes == before {
+                return Ok(());
+            }
+            let changed = LinkedPartition { entry: entry_of(notes.version, &notes.stored), gaps: notes.gaps };
+            let command = ChangeLinked { partitions: vec![(partition, changed)], ..stream.change() };
+            match self.here().commit(LinkCommand::Change(command)).await {
+                Err(LinkError::Stale) => {}
+                stored => return stored,
+            }
+        }
+        Err(LinkError::Stale)
+    }
+}

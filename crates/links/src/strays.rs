@@ -1,0 +1,147 @@
+//! Strays are the messages of a former source that were never copied before a takeover.
+
+use bytes::Bytes;
+use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition};
+use liftbridge_commitlog::{Batch, Record};
+use liftbridge_proto::v1::{PartitionSpan, ReturnStraysRequest};
+use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, PartitionId};
+
+use crate::Links;
+use crate::steward::refused;
+use crate::stored::Stream;
+
+/// Some strays of one partition, and the offset after them.
+struct Strays {
+    partition: PartitionId,
+    records: Vec<Record>,
+    next: u64,
+}
+
+impl Links {
+    pub(crate) fn stray_ranges(&self, stream: &Stream) -> Vec<PartitionSpan> {
+        stream.agreed.numbered_partitions().flat_map(|(id, _)| self.notes(stream, id).stored.strays).collect()
+    }
+
+    /// Lists the strays, or sends them to the present source.
+    pub(crate) async fn strays(&self, stream: &Stream, publishes: bool) -> Result<Vec<String>, LinkError> {
+        let (name, ranges) = (stream.name(), self.stray_ranges(stream));
+        let done = if publishes { " were published" } else { "" };
+        let lines =
+            ranges.iter().map(|it| format!("{name}/{}  {} to {}{done}", it.partition, it.start, it.end - 1)).collect();
+        if publishes {
+            self.move_strays(stream, |strays| self.send_strays(stream, strays)).await?;
+        }
+        Ok(lines)
+    }
+
+    /// Copies the strays to `NAME.strays`.
+    pub(crate) async fn save_strays(&self, stream: &Stream) -> Result<(), LinkError> {
+        let save = |Strays { partition, records, .. }| async move {
+            let name = self.make_side_stream(stream, "strays").await?;
+            self.publish_strays(&name, PartitionId::default(), &self.id_prefix(partition), records).await
+        };
+        self.move_strays(stream, save).await
+    }
+
+    /// Hands the strays to `keep`, and forgets each one that is kept. So a second run goes on where one has stopped.
+    async fn move_strays<F: Future<Output = Result<(), LinkError>>>(
+        &self,
+        stream: &Stream,
+        keep: impl Fn(Strays) -> F,
+    ) -> Result<(), LinkError> {
+        while let Some(range) = self.stray_ranges(stream).first() {
+            let strays = self.read_strays(stream, range).await?;
+            let (partition, next) = (strays.partition, strays.next);
+            keep(strays).await?;
+            let noted = self.note(stream, partition, |notes| {
+                notes
+                    .stored
+                    .strays
+                    .iter_mut()
+                    .filter(|it| it.end == range.end)
+                    .for_each(|it| it.start = it.start.max(next));
+                notes.stored.strays.retain(|it| it.start < it.end);
+            });
+            noted.await?;
+        }
+        Ok(())
+    }
+
+    async fn read_strays(&self, stream: &Stream, range: &PartitionSpan) -> Result<Strays, LinkError> {
+        let partition = PartitionId::new(range.partition).ok_or(LinkError::Stale)?;
+        let fetch = Fetch {
+            stream: stream.agreed.name.clone(),
+            stream_id: stream.agreed.id,
+            partition,
+            start: StartPosition::Offset(range.start.cast_signed()),
+            isolation: Isolation::ReadCommitted,
+            goal: FetchGoal::Records,
+        };
+        let mut found = self.here().fetch(fetch).await.map_err(LinkError::unavailable)?;
+        if found.next.get() <= range.start {
+            return Err(LinkError::unavailable("the strays cannot be read now"));
+        }
+        found.records.retain(|record| record.offset.get() < range.end);
+        Ok(Strays { partition, records: found.records, next: found.next.get() })
+    }
+
+    fn id_prefix(&self, partition: PartitionId) -> String {
+        format!("{}/{partition}/", self.broker.cluster_id())
+    }
+
+    async fn send_strays(&self, stream: &Stream, Strays { partition, records, .. }: Strays) -> Result<(), LinkError> {
+        let id_prefix = self.id_prefix(partition);
+        let Some(source) = &stream.stored.mirrored else {
+            return Err(refused("this cluster is its source again, so its readers get the strays as they are"));
+        };
+        let link = self.link_to(&source.cluster_id).ok_or_else(|| refused("there is no link to its source"))?;
+        let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(refused)?.bytes().clone()));
+        let batches = batches.collect::<Result<Vec<_>, LinkError>>()?.concat().into();
+        let request =
+            ReturnStraysRequest { stream: source.stream.clone(), partition: partition.get(), id_prefix, batches };
+        self.remote(&link).ask(|mut it| async move { it.return_strays(request).await }).await?;
+        Ok(())
+    }
+
+    /// Publishes the strays of a former source.
+    ///
+    /// # Errors
+    /// When they are malformed, or one is not committed.
+    pub async fn return_strays(&self, request: ReturnStraysRequest) -> Result<(), LinkError> {
+        let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest } = request;
+        let partition = PartitionId::new(partition).filter(|_| !self.broker.is_servers_stream(&stream));
+        let partition = partition.ok_or_else(|| refused("the stream takes no strays"))?;
+        while !rest.is_empty() {
+            let (mut records, mut bytes) = (Vec::new(), 0);
+            while !rest.is_empty() && bytes < crate::UNPACKED_BYTES_MAX as usize / 8 {
+                let batch = Batch::parse(&rest).map_err(refused)?;
+                (rest, bytes) = (rest.slice(batch.bytes().len()..), bytes + batch.unpacked_bytes());
+                records.extend(batch.records().collect::<Result<Vec<_>, _>>().map_err(refused)?);
+            }
+            self.publish_strays(&stream, partition, &id_prefix, records).await?;
+        }
+        Ok(())
+    }
+
+    /// A stray without a message id gets its old place as one.
+    async fn publish_strays(
+        &self,
+        stream: &str,
+        partition: PartitionId,
+        id_prefix: &str,
+        records: Vec<Record>,
+    ) -> Result<(), LinkError> {
+        let now = self.here().now();
+        let message = |record: Record| {
+            let Record { offset, key, value, mut headers, .. } = record.to_store_anew(now)?;
+            if !headers.iter().any(|header| header.name == MESSAGE_ID_HEADER) {
+                headers.push(Header {
+                    name: MESSAGE_ID_HEADER.into(),
+                    value: Bytes::from(format!("{id_prefix:.128}{offset}")),
+                });
+            }
+            Some(Message { key, value, headers })
+        };
+        self.here().publish(stream, partition, records.into_iter().filter_map(message).collect()).await
+    }
+}

@@ -1,0 +1,105 @@
+//! The states of a linked stream, and why a copy stands still.
+
+use std::fmt::Display;
+use std::time::UNIX_EPOCH;
+
+use liftbridge_broker::LinkError;
+use liftbridge_types::Timestamp;
+use tonic::{Code, Status};
+
+macro_rules! states {
+    ($($state:ident = $name:literal,)*) => {
+        /// From good to bad. A stream shows the worst state of its partitions.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum State {
+            $($state,)*
+        }
+
+        impl State {
+            /// Other clusters and scripts read it, so it never changes.
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Self::$state => $name,)*
+                }
+            }
+
+            /// The state of a later release counts as a refusal.
+            pub(crate) fn named(name: &str) -> Self {
+                match name {
+                    $($name => Self::$state,)*
+                    _ => Self::Refused,
+                }
+            }
+        }
+    };
+}
+
+states! {
+    Writable = "writable",
+    Connected = "connected",
+    Copying = "copying",
+    Waiting = "waiting",
+    Switching = "switching",
+    TakingOver = "taking-over",
+    Missed = "missed",
+    NoWriter = "no-writer",
+    Clock = "clock",
+    Refused = "refused",
+    SourceGone = "source-gone",
+    Recreated = "recreated",
+    Parted = "parted",
+    TwoWriters = "two-writers",
+}
+
+impl State {
+    pub(crate) fn needs_operator(self) -> bool {
+        self >= Self::Missed
+    }
+
+    pub(crate) fn because(self, detail: impl Display) -> Trouble {
+        Trouble { state: self, detail: detail.to_string() }
+    }
+}
+
+/// A state with its cause and its remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    pub(crate) state: State,
+    pub(crate) detail: String,
+}
+
+/// A time for operators, to the second.
+pub(crate) fn shown_time(time: Timestamp) -> impl Display {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + time.since(Timestamp::EPOCH))
+}
+
+/// A trouble that ends by itself.
+pub(crate) fn waiting(detail: impl Display) -> Trouble {
+    State::Waiting.because(detail)
+}
+
+impl From<Status> for Trouble {
+    fn from(status: Status) -> Self {
+        let cause = std::iter::successors(std::error::Error::source(&status), |it| it.source()).last();
+        match (status.code(), cause) {
+            (_, Some(cause)) => waiting(format_args!("the source does not answer: {cause}")),
+            (Code::Unimplemented, _) => State::Refused.because("the source's release has no links: upgrade it"),
+            (Code::PermissionDenied | Code::Unauthenticated | Code::FailedPrecondition | Code::InvalidArgument, _) => {
+                State::Refused.because(format_args!("the source refuses: {}", status.message()))
+            }
+            _ => waiting(format_args!("the source says: {}", status.message())),
+        }
+    }
+}
+
+impl From<LinkError> for Trouble {
+    fn from(error: LinkError) -> Self {
+        if matches!(error, LinkError::Refused(_)) { State::Refused.because(error) } else { waiting(error) }
+    }
+}
+
+impl From<Trouble> for LinkError {
+    fn from(Trouble { state, detail }: Trouble) -> Self {
+        if state == State::Waiting { Self::Unavailable(detail) } else { Self::Refused(detail) }
+    }
+}

@@ -1,0 +1,119 @@
+//! Service `liftbridge.v1.Links`: the calls of operators, and those of the links of other clusters.
+
+use std::sync::Arc;
+
+use liftbridge_auth::{Action, Resource};
+use liftbridge_broker::LinkError;
+use liftbridge_gate::{ChangeLinks, Need};
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::links_server::Links;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::admission::{Call, ask};
+use super::service::{ApiService, unary};
+use super::status;
+
+pub(super) const COPY_PATH: &str = "/liftbridge.v1.Links/Copy";
+/// Each has at most 64 KiB.
+const WAITING_PIECES_MAX: usize = 8;
+
+type Pieces = ReceiverStream<Result<v1::CopyPiece, Status>>;
+
+/// Declares the calls that have one request and one answer.
+macro_rules! calls {
+    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl Links for ApiService {
+            type CopyStream = Pieces;
+
+            async fn copy(&self, request: Request<Streaming<v1::CopyRequest>>) -> Result<Response<Pieces>, Status> {
+                unary!(self.on_copy(request) as "Copy")
+            }
+
+            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                unary!(self.$handler(request) as $rpc)
+            })*
+        }
+    };
+}
+
+calls! {
+    "ChangeLink" change_link on_change_link(ChangeLinkRequest) -> ChangeLinkResponse;
+    "LinkStatus" link_status on_link_status(LinkStatusRequest) -> LinkStatusResponse;
+    "LinkRules" link_rules on_link_rules(LinkRulesRequest) -> LinkRulesResponse;
+    "Describe" describe on_describe_source(DescribeSourceRequest) -> SourceDescription;
+    "Positions" positions on_positions(PositionsRequest) -> PositionsResponse;
+    "Demote" demote on_demote(DemoteRequest) -> DemoteResponse;
+    "ReturnStrays" return_strays on_return_strays(ReturnStraysRequest) -> ChangeLinkResponse;
+}
+
+fn answer<T>(outcome: Result<T, LinkError>) -> Result<T, Status> {
+    outcome.map_err(|error| status::of(&error))
+}
+
+impl ApiService {
+    async fn on_change_link(&self, call: Call<v1::ChangeLinkRequest>) -> Result<v1::ChangeLinkResponse, Status> {
+        let (caller, request) = call.into_parts();
+        let change = ChangeLinks { demoted: None, details: format!("{request:?}") };
+        answer(caller.change(change, |_| Box::pin(self.links.change(request))).await.map_err(status::refused)?)
+    }
+
+    async fn on_link_status(&self, call: Call<v1::LinkStatusRequest>) -> Result<v1::LinkStatusResponse, Status> {
+        ask(&call.caller, Need::on_cluster(Action::ClusterStatus))?;
+        let mut streams = self.links.status().await;
+        streams.retain(|it| it.stream.is_empty() || call.caller.sees(Resource::stream(&it.stream)));
+        Ok(v1::LinkStatusResponse { streams })
+    }
+
+    async fn on_link_rules(&self, call: Call<v1::LinkRulesRequest>) -> Result<v1::LinkRulesResponse, Status> {
+        let (caller, request) = call.into_parts();
+        ask(&caller, Need::on_cluster(Action::ManageAccess))?;
+        answer(self.links.rules(&request.link).await)
+    }
+
+    async fn on_describe_source(&self, call: Call<v1::DescribeSourceRequest>) -> Result<v1::SourceDescription, Status> {
+        let (caller, request) = call.into_parts();
+        ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
+        answer(self.links.describe(&caller, &request))
+    }
+
+    async fn on_positions(&self, call: Call<v1::PositionsRequest>) -> Result<v1::PositionsResponse, Status> {
+        let (caller, request) = call.into_parts();
+        ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
+        answer(self.links.positions(&caller, request).await)
+    }
+
+    async fn on_demote(&self, call: Call<v1::DemoteRequest>) -> Result<v1::DemoteResponse, Status> {
+        let (caller, request) = call.into_parts();
+        let change = ChangeLinks { demoted: Some(request.stream.clone()), details: format!("{request:?}") };
+        let generation = caller.change(change, |_| self.links.demote(request)).await.map_err(status::refused)?;
+        Ok(v1::DemoteResponse { generation: answer(generation)? })
+    }
+
+    /// Strays are not held against a schema. So their sender needs the right with which it could end the check.
+    async fn on_return_strays(&self, call: Call<v1::ReturnStraysRequest>) -> Result<v1::ChangeLinkResponse, Status> {
+        let (caller, request) = call.into_parts();
+        for action in [Action::Publish, Action::AlterStream] {
+            ask(&caller, Need::on(action, &request.stream))?;
+        }
+        answer(self.links.return_strays(request).await).map(|()| v1::ChangeLinkResponse::default())
+    }
+
+    async fn on_copy(&self, call: Call<Streaming<v1::CopyRequest>>) -> Result<Pieces, Status> {
+        let (caller, requests) = call.into_parts();
+        ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
+        let slot = caller.open_subscription().map_err(status::refused)?;
+        let (answers, pieces) = mpsc::channel(WAITING_PIECES_MAX);
+        let (copying, stopping) =
+            (Arc::clone(&self.links).copy(caller, requests, answers.clone()), self.lifetime.stopping.clone());
+        self.lifetime.tasks.spawn(async move {
+            if let Some(Err(end)) = stopping.run_until_cancelled(copying).await {
+                let _ = answers.try_send(Err(end));
+            }
+            drop(slot);
+        });
+        Ok(ReceiverStream::new(pieces))
+    }
+}

@@ -16,6 +16,7 @@ mod debug;
 mod groups;
 mod import;
 mod keys;
+mod links;
 mod log;
 mod login;
 mod partitions;
@@ -78,6 +79,9 @@ pub(crate) enum Command {
     /// Register and look at the schemas that streams check their messages against.
     #[command(subcommand)]
     Schemas(schemas::SchemasCommand),
+    /// Mirror and merge the streams of other clusters, and fail over.
+    #[command(subcommand)]
+    Links(links::LinksCommand),
     /// Show, set and delete positions that the cluster remembers.
     #[command(subcommand)]
     Cursors(cursors::CursorsCommand),
@@ -147,6 +151,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Queues(command) => queues::run(command, &connection.connect().await?, &mut output).await,
+        Command::Links(command) => links::run(command, &connection.connect().await?, &mut output).await,
         Command::Schemas(command) => schemas::run(&command, &connection, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,
         Command::Keys(command) => keys::run(command, &connection.connect().await?, &mut output).await,

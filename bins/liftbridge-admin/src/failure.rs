@@ -29,7 +29,7 @@ const EXIT_USAGE: u8 = 2;
 const EXIT_UNREACHABLE: u8 = 3;
 
 const READONLY_ADVICE: &str = "`liftbridge-admin streams set-readonly STREAM --off` makes it writable, unless it is a \
-                               mount, an import or a restore: `partitions explain STREAM 0` says so";
+                               mirror (`links status`), a mount, an import or a restore (`partitions explain STREAM 0`)";
 const KEY_ADVICE: &str = "--key-file names the file with the master keys; --stored-as says where a copy was made";
 
 /// Every error of a command.
@@ -120,6 +120,8 @@ pub(crate) enum Failure {
     NotConfirmed,
     #[error(transparent)]
     Call(#[from] CallError),
+    #[error("{0}")]
+    Handover(String),
     #[error(transparent)]
     Queue(QueueError),
     #[error(transparent)]

@@ -11,6 +11,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use liftbridge_client::AccessMode;
 use serde_json::json;
 
+pub(super) use self::list::{RuleView, rule_table};
 use super::changed;
 use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;

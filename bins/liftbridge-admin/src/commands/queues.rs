@@ -92,6 +92,9 @@ pub(crate) struct SettingArguments {
     /// Whether a dead letter has the key, the value and the headers of its message. A new queue has true.
     #[arg(long, value_name = "BOOL")]
     dead_letter_body: Option<bool>,
+    /// With `local`, messages that a link has merged from other clusters are passed over. A new queue has `any`.
+    #[arg(long, value_parser = ["any", "local"])]
+    origin: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -126,7 +129,7 @@ fn position(text: &str) -> Result<QueueSeek, String> {
 
 impl SettingArguments {
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { lock, tries, retry, start, isolation, open_max, dead_letter, dead_letter_body } = self;
+        let Self { lock, tries, retry, start, isolation, open_max, dead_letter, dead_letter_body, origin } = self;
         let all = [
             ("lock", lock),
             ("tries", tries),
@@ -134,6 +137,7 @@ impl SettingArguments {
             ("start", start.map(|start| start.to_string())),
             ("isolation", isolation),
             ("open-max", open_max),
+            ("origin", origin),
             ("dead-letter", dead_letter),
             ("dead-letter-body", dead_letter_body.map(|has_body| has_body.to_string())),
         ];

@@ -25,7 +25,7 @@ pub(crate) struct ListArguments {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct RuleView {
+pub(crate) struct RuleView {
     effect: &'static str,
     to: String,
     actions: Vec<&'static str>,
@@ -37,7 +37,7 @@ pub(super) struct RuleView {
 }
 
 impl RuleView {
-    pub(super) fn of(rule: &Rule) -> Self {
+    pub(crate) fn of(rule: &Rule) -> Self {
         Self {
             effect: if rule.denies { "deny" } else { "allow" },
             to: rule.target.to_string(),
@@ -63,7 +63,7 @@ pub(super) async fn run(
     output.result(&rules.iter().map(RuleView::of).collect::<Vec<_>>(), || rule_table(&rules))
 }
 
-pub(super) fn rule_table(rules: &[Rule]) -> String {
+pub(crate) fn rule_table(rules: &[Rule]) -> String {
     let cells = |rule: &Rule| {
         let view = RuleView::of(rule);
         let is_literal = !view.prefix && view.kind != "subject" && view.name.is_some_and(|name| name.contains('*'));

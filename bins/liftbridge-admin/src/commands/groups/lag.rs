@@ -3,9 +3,10 @@
 //! The servers have the same rule for their metrics and the console: every partition of each stream that the members
 //! read, or in which the group has a position. Without a position, all messages of the partition count.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_client::{Client, ExplainedLog, Offset};
+use liftbridge_types::offsets_in_gaps;
 use serde::Serialize;
 
 use super::{GroupArguments, existing, log_of};
@@ -68,7 +69,13 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
         return Err(Failure::NoSuchGroup { group: group.clone() });
     }
     let mut rows = Vec::new();
+    let mut gaps = BTreeMap::new();
+    for stream in &streams {
+        // An older server has no links, and a client that may not read the stream does not learn of its gaps.
+        gaps.insert(stream.clone(), client.links().gaps(stream).await.unwrap_or_default());
+    }
     for name in of_streams(client, &Vec::from_iter(streams)).await? {
+        let gaps = gaps.get(&name.stream).and_then(|it| it.get(&name.partition.get())).map_or(&[][..], Vec::as_slice);
         let found = match &kafka_offsets {
             Some(offsets) => Ok(offsets.iter().find(|(of, _)| *of == name).map(|(_, offset)| *offset)),
             None => client.fetch_group_position(group, &name.stream, name.partition).await.map_err(Failure::from),
@@ -83,7 +90,10 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
             stream: name.stream,
             position: position.map(Offset::get),
             end: log.map(|log| log.high_watermark.get()),
-            lag: log.filter(|_| known).and_then(|log| lag(position, log)),
+            lag: log.filter(|_| known).and_then(|log| {
+                let waiting = position.unwrap_or_default().max(log.log_start)..log.high_watermark;
+                Some(lag(position, log)? - offsets_in_gaps(gaps, &waiting))
+            }),
             consumer,
             failure,
         });

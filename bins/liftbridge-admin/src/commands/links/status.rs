@@ -1,0 +1,62 @@
+//! `links status`: how each link and each linked stream is doing.
+
+use liftbridge_client::LinkedStream;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::output::{Output, printable, table};
+use crate::values;
+
+const COLUMNS: [&str; 8] = ["LINK", "STREAM", "KIND", "STATE", "SINCE", "BEHIND", "WORST", "BYTES/S"];
+
+pub(super) fn show(rows: &[LinkedStream], output: &mut Output) -> Result<(), Failure> {
+    output.result(&Vec::from_iter(rows.iter().map(view)), || {
+        if rows.is_empty() {
+            return "There are no links.".to_owned();
+        }
+        let said = rows.iter().flat_map(|row| {
+            let name = if row.stream.is_empty() { &row.link } else { &row.stream };
+            [&row.detail]
+                .into_iter()
+                .chain(&row.notes)
+                .filter(|it| !it.is_empty())
+                .map(move |it| printable(&format!("{name}: {it}")))
+        });
+        Vec::from_iter([table(&COLUMNS, rows.iter().map(cells))].into_iter().chain(said)).join("\n")
+    })
+}
+
+fn cells(row: &LinkedStream) -> Vec<String> {
+    let copies = matches!(row.kind.as_str(), "mirror" | "merge");
+    let figures = [
+        format!("{} messages, {:.1} s", row.lag_messages, row.lag.as_secs_f64()),
+        format!("{:.1} s", row.worst_lag.as_secs_f64()),
+        row.bytes_per_second.to_string(),
+    ];
+    let since =
+        if row.since.as_nanos() == 0 { String::new() } else { format!("{:.19}Z", values::time_text(row.since)) };
+    let names = [&row.link, &row.stream, &row.kind, &row.state, &since].map(|it| printable(it));
+    let all = names.into_iter().chain(figures.map(|it| if copies { it } else { String::new() }));
+    all.map(|it| if it.is_empty() { "-".to_owned() } else { it }).collect()
+}
+
+fn view(row: &LinkedStream) -> Value {
+    json!({
+        "link": row.link,
+        "stream": row.stream,
+        "kind": row.kind,
+        "state": row.state,
+        "since": (row.since.as_nanos() != 0).then(|| values::time_text(row.since)),
+        "detail": row.detail,
+        "degraded": row.is_degraded,
+        "lag_messages": row.lag_messages,
+        "lag_seconds": row.lag.as_secs_f64(),
+        "worst_lag_seconds": row.worst_lag.as_secs_f64(),
+        "bytes_per_second": row.bytes_per_second,
+        "copied_bytes": row.copied_bytes,
+        "missed_offsets": row.missed_offsets,
+        "conflicts": row.conflicts,
+        "restarts": row.restarts,
+        "notes": row.notes,
+    })
+}

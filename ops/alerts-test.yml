@@ -286,3 +286,27 @@ tests:
               summary: The dead letter stream of a queue takes no messages.
               description: 3 messages of mail wait for their copy.
               runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
+
+  - interval: 1m
+    input_series:
+      - {series: 'liftbridge_link_up{link="eu",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_link_up{link="eu",stream="mail"}', values: 1+0x20}
+      - {series: 'liftbridge_link_lag_seconds{link="eu",stream="orders"}', values: 400+0x20}
+      - {series: 'liftbridge_link_lag_seconds{link="eu",stream="mail"}', values: 2+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeLinkDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, link: eu, stream: orders}
+            exp_annotations:
+              summary: A link to another cluster does not copy, or needs an operator.
+              description: The link eu is not up for orders.
+              runbook_url: docs/alerts.md#liftbridgelinkdown
+      - alertname: LiftbridgeLinkBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, link: eu, stream: orders}
+            exp_annotations:
+              summary: A linked stream is more than five minutes behind.
+              description: orders is 400 seconds behind eu.
+              runbook_url: docs/alerts.md#liftbridgelinkbehind

@@ -165,3 +165,21 @@ groups:
           summary: The dead letter stream of a queue takes no messages.
           description: "{{ $value }} messages of {{ $labels.queue }} wait for their copy."
           runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
+
+      - alert: LiftbridgeLinkDown
+        expr: min by (job, link, stream) (liftbridge_link_up) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A link to another cluster does not copy, or needs an operator.
+          description: "The link {{ $labels.link }} is not up for {{ $labels.stream }}."
+          runbook_url: docs/alerts.md#liftbridgelinkdown
+
+      - alert: LiftbridgeLinkBehind
+        expr: max by (job, link, stream) (liftbridge_link_lag_seconds) > 300
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A linked stream is more than five minutes behind.
+          description: "{{ $labels.stream }} is {{ $value }} seconds behind {{ $labels.link }}."
+          runbook_url: docs/alerts.md#liftbridgelinkbehind

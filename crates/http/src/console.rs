@@ -10,6 +10,7 @@ mod cluster;
 mod cookies;
 mod foreign_pages;
 mod groups;
+mod links;
 mod messages;
 mod queues;
 mod schemas;
@@ -52,6 +53,7 @@ const FILES: &[(&str, &str)] = files![
     "streams.js",
     "stream.js",
     "messages.js",
+    "links.js",
     "message.js",
     "groups.js",
     "queues.js",
@@ -145,6 +147,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "dead" => queues::dead_letters(&call).await?,
                 "subjects" => schemas::list(&call).await?,
                 "schema" => schemas::describe(&call).await?,
+                "links" => links::list(&call).await?,
                 "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,
                 "decision" => access::decision(&call)?,

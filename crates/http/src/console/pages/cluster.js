@@ -2,6 +2,7 @@
 
 import { get, post } from "./api.js";
 import { ask, button, element, fill, form, heading, note, submit, table, toned } from "./dom.js";
+import { links } from "./links.js";
 import { count, size } from "./text.js";
 import { transactions } from "./transactions.js";
 
@@ -33,6 +34,7 @@ export function cluster(visit) {
   return [
     element("h1", {}, "Cluster"),
     visit.refreshing(draw),
+    links(visit),
     transactions(visit),
     may.includes("Diagnose") && log(server),
   ];

@@ -14,6 +14,7 @@ mod exactly_once;
 mod fixtures;
 mod group_commands;
 mod http;
+mod links;
 mod log_tools;
 mod misbehaving;
 mod nats;

@@ -1,0 +1,153 @@
+//! Switches, takeovers, and the way back.
+
+use std::path::Path;
+
+use liftbridge_client::{Offset, Outgoing};
+use liftbridge_tests::damage;
+use liftbridge_tests::server::Server;
+use tempfile::TempDir;
+
+use super::{messages, mirrored, run};
+
+const SKIPPED: u64 = 16_777_216;
+
+#[tokio::test]
+async fn a_switch_needs_a_link_back_and_loses_nothing() {
+    let (eu, us) = mirrored("").await;
+    us.assert_refuses("links switch orders", "a link in each direction").await;
+    eu.publish("orders", "a").await;
+    eu.link("us", &us).await;
+    eu.run("groups seek ours --stream orders --to offset:1").await;
+    us.run("links switch orders").await;
+    assert!(us.run("groups lag ours").await.split_whitespace().rev().take(4).eq(["-", "0", "1", "1"]));
+    eu.assert_refuses("publish orders x", "readonly").await;
+    us.publish("orders", "b").await;
+    eu.run("links switch orders").await;
+    eu.publish("orders", "c").await;
+    us.until_values("orders", "a b c").await;
+    assert_eq!(messages(&us.client, "orders").await, messages(&eu.client, "orders").await);
+}
+
+#[tokio::test]
+async fn a_switch_that_cannot_finish_opens_the_source_again() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    let mut producer = eu.client.transactional("slow").open().await.unwrap();
+    let mut transaction = producer.begin();
+    transaction.publish("orders", Outgoing::new("open")).await.unwrap();
+    eu.until_output("subscribe orders --isolation read_uncommitted --values", "open").await;
+    us.assert_refuses("links switch orders --within 2s", "did not finish in time").await;
+    us.assert_refuses("publish orders x", "readonly").await;
+    transaction.commit().await.unwrap();
+    eu.publish("orders", "a").await;
+    us.until_values("orders", "open a").await;
+}
+
+#[tokio::test]
+async fn after_a_takeover_the_old_source_keeps_its_strays_and_copies_on() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.publish("orders", "a b").await;
+    eu.run("groups seek ours --stream orders --to offset:1").await;
+    us.until_output("groups lag ours", "orders 0 1 2 1").await;
+    eu.proxy.cut(true);
+    eu.publish("orders", "c d").await;
+    let said = us.run("links takeover orders --yes").await;
+    assert!(said.contains("copied up to 1 at") && said.contains(&format!("begin at {}", SKIPPED + 2)), "{said}");
+    us.publish("orders", "e").await;
+    assert_eq!(messages(&us.client, "orders").await[2].offset, Offset::new(SKIPPED + 2));
+    us.until_output("groups lag ours", &format!("orders 0 1 {} 2", SKIPPED + 3)).await;
+    assert_eq!(us.run("subscribe orders --from offset:3 --values").await, "e\n", "a reader from among the strays");
+
+    eu.proxy.cut(false);
+    eu.until_values("orders", "a b c d e").await;
+    eu.assert_refuses("publish orders x", "readonly").await;
+    assert_eq!(eu.run("links strays orders").await, "orders/0  2 to 3\n");
+    let eu = eu.killed_and_started().await;
+    eu.run("links strays orders --publish").await;
+    assert_eq!(eu.run("links strays orders --publish").await, "There are no strays.\n");
+    us.until_values("orders", "a b e c d").await;
+    eu.run("links switch orders").await;
+    eu.publish("orders", "f").await;
+    us.until_values("orders", "a b e c d f").await;
+}
+
+#[tokio::test]
+async fn a_compacted_stream_with_strays_has_parted_and_a_reset_keeps_them() {
+    let (eu, us) = mirrored("--compact-enabled true").await;
+    eu.link("us", &us).await;
+    eu.publish("orders", "a=1").await;
+    us.until_values("orders", "a=1").await;
+    eu.proxy.cut(true);
+    eu.publish("orders", "b=2").await;
+    us.run("links takeover orders --yes").await;
+    us.publish("orders", "c=3").await;
+    eu.run("links rejoin orders").await;
+    eu.until_state("orders", "parted").await;
+    eu.run("links reset orders --yes").await;
+    eu.until_values("orders.strays", "b=2").await;
+    eu.until_values("orders", "a=1 c=3").await;
+}
+
+#[tokio::test]
+async fn the_links_of_level_15_go_on() {
+    let directory = TempDir::new().unwrap();
+    let data = directory.path().join("data");
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/links-v15"), &data);
+    let server = Server::start(&data).await;
+    assert_eq!(run(&server, "subscribe orders --values").await, "a\nstray\nb\n");
+    assert_eq!(run(&server, "links strays orders").await, "orders/0  1 to 1\n");
+    assert!(run(&server, "subscribe profiles --format json").await.contains("us/0/0/"));
+    let status = Vec::from_iter(run(&server, "links status").await.split_whitespace()).join(" ");
+    assert!(status.contains("us orders mirror") && status.contains("us profiles merge"), "{status}");
+    let gaps = super::client_of([server.grpc]).await.links().gaps("orders").await.unwrap();
+    assert_eq!(gaps[&0].first(), Some(&(Offset::new(1)..Offset::new(SKIPPED + 1))));
+}
+
+#[tokio::test]
+async fn strays_are_known_without_a_gap_and_after_the_new_source_has_dropped_it() {
+    let (eu, us) = mirrored("").await;
+    eu.run("streams create counted").await;
+    us.run("links mirror eu counted").await;
+    eu.link("us", &us).await;
+    for stream in ["orders", "counted"] {
+        eu.publish(stream, "a").await;
+        us.until_values(stream, "a").await;
+    }
+    eu.assert_refuses("links rejoin *", "was taken over").await;
+    eu.proxy.cut(true);
+    for (stream, flags) in [("orders", ""), ("counted", "--skip-offsets 0")] {
+        eu.publish(stream, "stray").await;
+        us.run(&format!("links takeover {stream} --yes {flags}")).await;
+        us.publish(stream, "b c").await;
+    }
+    us.run(&format!("streams truncate orders --before {} --yes", SKIPPED + 2)).await;
+    eu.proxy.cut(false);
+    eu.until_output("links strays *", "counted/0 1 to 1 orders/0 1 to 1").await;
+    eu.until_state("counted", "parted").await;
+}
+
+#[tokio::test]
+async fn the_former_source_keeps_a_setting_that_the_mirror_has_kept_local() {
+    let (eu, us) = mirrored("").await;
+    us.run("links mirror eu orders --own retention-max-messages").await;
+    us.run("streams alter orders --retention-max-messages 12345").await;
+    eu.link("us", &us).await;
+    us.run("links switch orders").await;
+    us.run("streams alter orders --retention-max-age 77h").await;
+    eu.until_output("streams describe orders", "77h").await;
+    assert!(!eu.run("streams describe orders").await.contains("12345"));
+}
+
+#[tokio::test]
+async fn the_rules_of_a_source_give_no_right_beyond_the_linked_streams() {
+    let (eu, us) = mirrored("").await;
+    for line in ["acl add role:admins --allow read --stream *", "roles add admins intern"] {
+        eu.run(line).await;
+    }
+    us.run("acl add role:admins --allow all --stream payroll").await;
+    us.run("links rules eu --apply").await;
+    let rules = us.run("acl list").await;
+    assert!(rules.contains("orders") && !rules.contains('*'), "{rules}");
+    assert!(!us.run("roles list").await.contains("intern"));
+}

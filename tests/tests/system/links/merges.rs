@@ -1,0 +1,130 @@
+//! Merges: each message once in each cluster, and one winner for each key.
+
+use std::collections::BTreeMap;
+
+use liftbridge_client::{AckPolicy, Outgoing};
+
+use super::{Site, messages, until, values};
+
+/// Each site merges `stream` of all others.
+async fn merge_all(sites: &[&Site], create: &str, flags: &str) {
+    for site in sites {
+        site.run(&format!("streams create stream {create}")).await;
+    }
+    for (own, site) in sites.iter().enumerate() {
+        for (number, other) in sites.iter().enumerate().filter(|(number, _)| *number != own) {
+            site.link(&format!("s{number}"), other).await;
+            site.run(&format!("links merge s{number} stream {flags}")).await;
+        }
+    }
+}
+
+async fn table(site: &Site) -> BTreeMap<bytes::Bytes, bytes::Bytes> {
+    messages(&site.client, "stream").await.into_iter().filter_map(|it| Some((it.key?, it.value))).collect()
+}
+
+#[tokio::test]
+async fn three_clusters_have_each_message_once_in_the_order_of_its_origin() {
+    let (a, b, c) = tokio::join!(Site::start(), Site::start(), Site::start());
+    merge_all(&[&a, &b, &c], "", "").await;
+    tokio::join!(a.publish("stream", "a1 a2"), b.publish("stream", "b1 b2"), c.publish("stream", "c1"));
+    let b = b.killed_and_started().await;
+    a.proxy.cut(true);
+    tokio::join!(a.publish("stream", "a3"), b.publish("stream", "b3"), c.publish("stream", "c2 c3"));
+    a.proxy.cut(false);
+    for (site, own) in [(&a, b'a'), (&b, b'b'), (&c, b'c')] {
+        let mut all = until(async || messages(&site.client, "stream").await, |all| all.len() >= 9).await;
+        assert!(all.iter().all(|it| it.origin().is_none() == (it.value[0] == own)), "{all:?}");
+        all.sort_by_key(|it| it.value[0]);
+        assert_eq!(values(&all), "a1 a2 a3 b1 b2 b3 c1 c2 c3");
+    }
+    a.run("queues create local --streams stream --start earliest --origin local").await;
+    let mut member = a.client.queue("local").at_once(9).open().await.unwrap();
+    for wanted in ["a1", "a2", "a3"] {
+        assert_eq!(member.next().await.unwrap().message().value, wanted);
+    }
+}
+
+#[tokio::test]
+async fn the_later_write_wins_everywhere_and_the_loser_is_reported() {
+    let (a, b) = tokio::join!(Site::start(), Site::start());
+    merge_all(&[&a, &b], "--compact-enabled true", "--conflicts report").await;
+    a.assert_refuses("links merge s1 stream --conflicts all", "compaction").await;
+    for site in [&a, &b] {
+        site.proxy.cut(true);
+    }
+    a.publish("stream", "x=early").await;
+    b.publish("stream", "y=early x=late").await;
+    a.publish("stream", "y=late").await;
+    for site in [&a, &b] {
+        site.proxy.cut(false);
+    }
+    a.until_values("stream", "x=early y=late x=late").await;
+    b.until_values("stream", "y=early x=late y=late").await;
+    a.until_values("stream.conflicts", "y=early").await;
+    b.until_values("stream.conflicts", "x=early").await;
+    b.run("links merge s0 stream --conflicts latest").await;
+    until(async || a.run("links status").await, |status| status.contains("give both the same rule")).await;
+}
+
+#[tokio::test]
+async fn clusters_that_write_the_same_keys_at_once_reach_one_table() {
+    let (a, b, c) = tokio::join!(Site::start(), Site::start(), Site::start());
+    merge_all(&[&a, &b, &c], "", "--conflicts latest").await;
+    let write = async |site: &Site, own: usize| {
+        for number in 0..300 {
+            let message = Outgoing::new(format!("{own}-{number}")).key(format!("{}", (number * (own + 1)) % 7));
+            site.client.publish_acked("stream", message.ack(AckPolicy::All)).await.unwrap();
+            if number % 100 == 50 {
+                site.proxy.cut(false);
+            }
+        }
+        site.publish("stream", &format!("end{own}=")).await;
+    };
+    tokio::join!(write(&a, 0), write(&b, 1), write(&c, 2));
+    let whole = async |site| until(async || table(site).await, |table| table.len() == 10).await;
+    let tables = tokio::join!(whole(&a), whole(&b), whole(&c));
+    assert_eq!((&tables.0, &tables.0), (&tables.1, &tables.2));
+}
+
+#[tokio::test]
+async fn a_merge_goes_on_with_a_source_that_was_created_again_once_that_is_accepted() {
+    let (edge, centre) = tokio::join!(Site::start(), Site::start());
+    edge.run("streams create stream --partitions 2").await;
+    centre.run("streams create all").await;
+    centre.link("edge", &edge).await;
+    centre.run("links merge edge stream --as all").await;
+    edge.run("publish stream old --partition 1").await;
+    centre.until_values("all", "old").await;
+    edge.run("streams delete stream --yes").await;
+    edge.run("streams create stream").await;
+    edge.publish("stream", "new").await;
+    centre.until_state("all", "recreated").await;
+    centre.run("links accept all").await;
+    centre.until_values("all", "old new").await;
+}
+
+#[tokio::test]
+async fn compaction_and_a_restart_neither_repeat_a_merge_nor_send_its_messages_back() {
+    let (a, b) = tokio::join!(Site::start(), Site::start());
+    a.run("streams create stream --compact-enabled true").await;
+    b.run("streams create stream --compact-enabled true --segment-max-bytes 1 --cleaner-interval 100ms").await;
+    b.link("a", &a).await;
+    b.run("links merge a stream").await;
+    let mut merged = String::new();
+    for number in 0..8 {
+        a.publish("stream", &format!("a{number}=")).await;
+        merged += &format!("a{number}= ");
+        until(async || table(&b).await.len(), |count| *count == number + 1 + usize::from(number > 0)).await;
+        b.publish("stream", &format!("b={number}")).await;
+    }
+    b.publish("stream", "end=").await;
+    b.until_values("stream", &format!("{merged}b=7 end=")).await;
+    let b = b.killed_and_started().await;
+    a.link("b", &b).await;
+    a.run("links merge b stream").await;
+    a.until_values("stream", &format!("{merged}b=7 end=")).await;
+    a.publish("stream", "last=").await;
+    let all = until(async || messages(&b.client, "stream").await, |all| values(all).ends_with("last=")).await;
+    assert_eq!(all.last().unwrap().offset.get(), 17);
+}

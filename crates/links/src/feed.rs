@@ -45,6 +45,8 @@ pub(crate) struct Assignment {
     pub(crate) source: Arc<StoredSource>,
     pub(crate) source_partition: u32,
     pub(crate) job: Job,
+    /// It differs if the stream has taken publishers since the last look.
+    pub(crate) source_in: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -97,7 +97,15 @@ impl Links {
                 let agreed =
                     stream.agreed.partition(partition).filter(|it| it.leader.as_ref() == Some(self.broker.id()))?;
                 let (link, source) = (link.cloned(), Arc::clone(&source));
-                Some(Assignment { partition, epoch: agreed.leader_epoch, link, source, source_partition, job })
+                Some(Assignment {
+                    partition,
+                    epoch: agreed.leader_epoch,
+                    link,
+                    source,
+                    source_partition,
+                    job,
+                    source_in: stream.stored.source_in,
+                })
             }));
         };
         if let Some(source) = &stream.stored.mirrored {

@@ -17421,6 +17421,10 @@ pub struct CopyWant {
     /// Begin at the start of the log, and not at `next`.
     #[prost(bool, tag = "9")]
     pub from_start: bool,
+    /// From a former source that has copied nothing yet: the generation in which it took publishers. What it has behind
+    /// the point of a later takeover was never copied, whatever the mark says.
+    #[prost(uint64, optional, tag = "10")]
+    pub source_in: ::core::option::Option<u64>,
 }
 /// Tells one log from another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -17624,6 +17628,9 @@ pub struct StoredStream {
     /// The settings that it has kept local as a mirror. They stay local in its former source, too.
     #[prost(string, repeated, tag = "14")]
     pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With `was_source`: the generation in which it took publishers.
+    #[prost(uint64, tag = "15")]
+    pub source_in: u64,
     #[prost(oneof = "stored_stream::Handover", tags = "7, 8, 9")]
     pub handover: ::core::option::Option<stored_stream::Handover>,
 }
@@ -17678,6 +17685,9 @@ pub struct StoredPartition {
     /// The end of the newest strays, also after they were published.
     #[prost(uint64, tag = "6")]
     pub strays_end: u64,
+    /// The `source_in` of its stream, once the new source has agreed with this log.
+    #[prost(uint64, optional, tag = "7")]
+    pub rejoined_after: ::core::option::Option<u64>,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]

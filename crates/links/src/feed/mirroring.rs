@@ -21,15 +21,9 @@ const GAP_OFFSETS_MAX: u32 = 1 << 30;
 impl Feed {
     pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, Trouble> {
         let mut end = settled_end(led).await?;
-        let want = CopyWant { mark: self.mark_for_source(led, end).await?, ..self.want(end) };
-        let is_first_contact = want.from_start;
-        let (mut slot, mut first) = match self.open(want).await {
-            Ok(opened) => opened,
-            Err(stop) => self.rejoin(led, end, stop).await?,
-        };
-        if is_first_contact {
+        let (mut slot, mut first) = self.open_at(led, end).await?;
+        if end == Offset::ZERO {
             end = Offset::new(first.piece.start);
-            self.begin_at(end).await?;
         }
         loop {
             let round = self.round(first, &mut slot).await;
@@ -50,6 +44,31 @@ impl Feed {
             drop(round);
             first = slot.next().await?;
         }
+    }
+
+    /// Finds the place in the source at which this log goes on.
+    async fn open_at(&self, led: &LedPartition, end: Offset) -> Result<(Slot, Delivery), Trouble> {
+        let (partition, own) = (self.assigned.partition, &self.stream.stored);
+        let notes = self.links.notes(&self.stream, partition);
+        let source_in = Some(own.source_in).filter(|it| own.was_source && notes.stored.rejoined_after != Some(*it));
+        let want = CopyWant { mark: self.mark_for_source(led, end).await?, source_in, ..self.want(end) };
+        let is_first_contact = want.from_start;
+        let opened = match self.open(want).await {
+            Ok(opened) => Ok(opened),
+            Err(stop) => self.rejoin(led, end, stop).await,
+        };
+        match (&opened, source_in, notes.gaps.last()) {
+            (Ok((_, first)), ..) if is_first_contact => self.begin_at(Offset::new(first.piece.start)).await?,
+            (Ok(_), Some(_), _) => {
+                self.links.note(&self.stream, partition, |it| it.stored.rejoined_after = source_in).await?
+            }
+            // Two clusters have taken over, and this one has given way.
+            (Err(trouble), Some(_), Some(gap)) if trouble.state == State::Parted => {
+                self.note_strays(gap.end..end).await?
+            }
+            _ => {}
+        }
+        opened
     }
 
     /// The time of a missed range is not the source's, so it proves nothing.
@@ -106,10 +125,6 @@ impl Feed {
             return Err(stop.into());
         };
         if self.links.notes(&self.stream, partition).gaps.contains(&gap) {
-            // Two clusters have taken over at the same offset, and this one has given way.
-            if self.stream.stored.was_source {
-                self.note_strays(gap.end..end).await?;
-            }
             return Err(stop.into());
         }
         let want = CopyWant { mark: self.mark_for_source(led, gap.start).await?, ..self.want(end.min(gap.end)) };

@@ -38,14 +38,17 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
     theirs.offsets.iter().filter_map(cap).collect()
 }
 
+/// Whether a group has worked here since the link left it at `left`.
+pub(crate) fn has_committed(own: &Positions, left: &Offsets) -> bool {
+    let has_moved = |(partition, offset)| left.get(partition) != Some(offset);
+    if own.kind == PositionKind::Queue { own.queue.has_worked } else { own.offsets.iter().any(has_moved) }
+}
+
 /// `left` is how the link has last left or found the group. In a former source, the groups are those of the new one,
 /// and their last commits come late. So only members count there.
 pub(crate) fn step(wanted: Offsets, own: Option<&Positions>, left: Option<&Offsets>, was_source: bool) -> Step {
     let Some(own) = own else { return Step::Store(wanted) };
-    let has_moved = |(partition, offset)| left.is_some_and(|left| left.get(partition) != Some(offset));
-    let has_committed =
-        if own.kind == PositionKind::Queue { own.queue.has_worked } else { own.offsets.iter().any(has_moved) };
-    if has_committed && !was_source {
+    if left.is_some_and(|left| has_committed(own, left)) && !was_source {
         return Step::LeaveForGood;
     }
     if own.has_members {

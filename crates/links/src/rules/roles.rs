@@ -39,7 +39,9 @@ pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: b
 }
 
 pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &str, generation: u64) {
-    own.was_source |= own.mirrored.is_none();
+    if own.mirrored.is_none() {
+        (own.was_source, own.source_in) = (true, own.generation);
+    }
     let options = own.mirrored.take().and_then(|before| before.options);
     let (cluster_id, stream, identity) = (cluster_id.to_owned(), stream.to_owned(), own.identity);
     own.mirrored = Some(StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });

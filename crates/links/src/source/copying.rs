@@ -22,7 +22,7 @@ use crate::Links;
 use crate::own_log::{ARCHIVE_PATIENCE, mark_at, new_reader};
 use crate::remote::another_cluster;
 use crate::rules::marks;
-use crate::stored::{Stream, span};
+use crate::stored::{Notes, Stream, span};
 use crate::trouble::{State, Trouble, waiting};
 
 const SIGN_INTERVAL: Duration = Duration::from_secs(10);
@@ -176,9 +176,11 @@ impl Sender {
         }
         let (partition, is_compacted) =
             (led.id().1, self.links.here().applied(&stream.agreed.overrides).compact_enabled);
-        let gaps = self.links.notes(stream, partition).gaps;
+        let Notes { gaps, stored, .. } = self.links.notes(stream, partition);
+        let was_taken_over = want.source_in.is_some_and(|generation| generation < stored.gap_of);
+        let has_strays = was_taken_over && gaps.last().is_some_and(|gap| gap.start < next);
         let agrees = match want.mark {
-            _ if is_shorter => false,
+            _ if is_shorter || has_strays => false,
             Some(theirs) => marks::fits(mark_at(led, Offset::new(theirs.offset)).await?, &theirs, &gaps, is_compacted),
             None => true,
         };

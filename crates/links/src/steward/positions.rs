@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{Findings, Steward};
 use crate::Links;
-use crate::rules::positions::{Offsets, Step, capped, step};
+use crate::rules::positions::{Offsets, Step, capped, has_committed, step};
 use crate::source::{group_name, kind_name, positions_from_wire};
 use crate::stored::Stream;
 use crate::trouble::Trouble;
@@ -22,6 +22,9 @@ use crate::trouble::Trouble;
 const INTERVAL: Duration = Duration::from_millis(900);
 /// Each position of a queue is a change of the metadata.
 const QUEUE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The most groups of one stream whose commits the metadata remembers.
+const OWN_GROUPS_MAX: usize = 1000;
 
 type Logs = BTreeMap<(StreamId, PartitionId), Range<Offset>>;
 
@@ -55,15 +58,46 @@ fn label(positions: &Positions) -> String {
 }
 
 impl Steward {
-    /// `is_last` says that a switch ends after this.
+    /// Reads the positions here, and notes the groups that have committed. A later controller could not tell their
+    /// positions from copied ones, so this does not wait for the source. Returns whether it was time for it.
+    pub(super) async fn look_at_own(&mut self, streams: &[Stream], is_last: bool) -> Result<bool, Trouble> {
+        let (links, copied) = (&self.links, &mut self.positions);
+        let mirrors = Vec::from_iter(streams.iter().filter(|it| it.stored.mirrored.is_some()));
+        copied.left.retain(|id, _| mirrors.iter().any(|it| it.agreed.id == *id));
+        if mirrors.is_empty() || !is_last && copied.at.is_some_and(|at| at.elapsed() < INTERVAL) {
+            return Ok(false);
+        }
+        let own = links.all_positions(&mirrors.iter().map(|it| it.name().to_owned()).collect()).await?;
+        copied.is_settled &= own == copied.own;
+        copied.own = own;
+        for stream in mirrors {
+            let own = copied.own.iter().filter(|it| it.stream == stream.name());
+            let found = || own.clone().map(|it| (label(it), it.offsets.clone())).collect();
+            let (left, none) = (&*copied.left.entry(stream.agreed.id).or_insert_with(found), Offsets::new());
+            let moved = own.filter(|it| has_committed(it, left.get(&label(it)).unwrap_or(&none))).map(label);
+            let new = Vec::from_iter(moved.filter(|it| !stream.stored.own_groups.contains(it)));
+            if !new.is_empty() && !stream.stored.was_source {
+                let noted = links.change_stream(stream.name(), |it| {
+                    let groups = &mut it.stored.own_groups;
+                    let room = OWN_GROUPS_MAX.saturating_sub(groups.len());
+                    groups.extend(Vec::from_iter(new.iter().filter(|it| !groups.contains(it)).take(room).cloned()));
+                    Ok(())
+                });
+                noted.await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// `looked` is the outcome of [`Self::look_at_own`]. `is_last` says that a switch ends after this.
     pub(super) async fn copy_positions(
         &mut self,
         streams: &[Stream],
+        looked: Result<bool, Trouble>,
         is_last: bool,
         findings: &mut Findings,
     ) -> Result<(), Trouble> {
-        let is_due = is_last || self.positions.at.is_none_or(|at| at.elapsed() > INTERVAL);
-        let outcome = if is_due { self.copy_changed(streams, is_last).await } else { Ok(()) };
+        let outcome = if looked? { self.copy_changed(streams, is_last).await } else { Ok(()) };
         for (stream, group) in &self.positions.busy {
             findings.of(stream).notes.push(format!("`{group}` has members here, so its position is not copied"));
         }
@@ -81,7 +115,7 @@ impl Steward {
             Some((own, self.source_of(own).filter(|it| has_newer(own, &it.source_cluster))?.name.clone()))
         });
         let mirrors = Vec::from_iter(mirrors);
-        self.positions.left.retain(|id, _| mirrors.iter().any(|(own, _)| own.agreed.id == *id));
+
         let names = Vec::from_iter(mirrors.iter().map(|(_, source)| source.clone()));
         if names != self.positions.request.streams {
             (self.positions.request, self.positions.busy) =
@@ -96,12 +130,6 @@ impl Steward {
         if copied.request.known_digest.replace(answer.digest) != Some(answer.digest) {
             (copied.theirs, copied.is_settled) =
                 (answer.groups.into_iter().filter_map(positions_from_wire).collect(), false);
-        }
-        // A commit here is noted at once. A later controller could not tell it from a copied position.
-        if !copied.is_settled || !copied.theirs.is_empty() {
-            let own = self.links.all_positions(&mirrors.iter().map(|(own, _)| own.name().to_owned()).collect()).await?;
-            copied.is_settled &= own == copied.own;
-            copied.own = own;
         }
         if !copied.is_settled {
             self.store_all(&mirrors, is_last).await.inspect_err(|_| self.positions.is_settled = false)?;
@@ -128,8 +156,7 @@ impl Steward {
 
     async fn store(&mut self, Mirror { stream, source, own, logs, takes_queues }: Mirror<'_>) -> Result<(), Trouble> {
         let (links, copied, none) = (&self.links, &mut self.positions, Offsets::new());
-        let found = || own.iter().map(|it| (label(it), it.offsets.clone())).collect();
-        let left = copied.left.entry(stream.agreed.id).or_insert_with(found);
+        let left = copied.left.entry(stream.agreed.id).or_default();
         let groups = stream.stored.mirrored.iter().flat_map(|it| &it.options).flat_map(|it| &it.groups);
         let is_chosen = |it: &Positions| {
             groups.clone().next().is_none() || groups.clone().any(|pattern| matches_name(pattern, group_name(it)))
@@ -161,13 +188,7 @@ impl Steward {
                     copied.is_settled = false;
                     copied.busy.insert((stream.name().to_owned(), label));
                 }
-                Step::LeaveForGood => {
-                    let noted = links.change_stream(stream.name(), |it| {
-                        it.stored.own_groups.push(label.clone());
-                        Ok(())
-                    });
-                    noted.await?;
-                }
+                Step::LeaveForGood => {}
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use liftbridge_tests::damage;
 use liftbridge_tests::server::Server;
 use tempfile::TempDir;
 
-use super::{messages, mirrored, run};
+use super::{Site, messages, mirrored, run};
 
 const SKIPPED: u64 = 16_777_216;
 
@@ -122,6 +122,7 @@ async fn strays_are_known_without_a_gap_and_after_the_new_source_has_dropped_it(
         us.publish(stream, "b c").await;
     }
     us.run(&format!("streams truncate orders --before {} --yes", SKIPPED + 2)).await;
+    us.run("streams truncate counted --before 3 --yes").await;
     eu.proxy.cut(false);
     eu.until_output("links strays *", "counted/0 1 to 1 orders/0 1 to 1").await;
     eu.until_state("counted", "parted").await;
@@ -150,4 +151,25 @@ async fn the_rules_of_a_source_give_no_right_beyond_the_linked_streams() {
     let rules = us.run("acl list").await;
     assert!(rules.contains("orders") && !rules.contains('*'), "{rules}");
     assert!(!us.run("roles list").await.contains("intern"));
+}
+
+#[tokio::test]
+async fn of_two_clusters_that_have_taken_over_the_one_that_gives_way_keeps_its_messages() {
+    let ((eu, us), asia) = tokio::join!(mirrored(""), Site::start());
+    asia.link("eu", &eu).await;
+    asia.run("links mirror eu orders").await;
+    eu.publish("orders", "a").await;
+    us.until_values("orders", "a").await;
+    us.run("links remove eu").await;
+    us.run("links takeover orders --yes").await;
+    us.publish("orders", "own").await;
+    eu.publish("orders", "b").await;
+    asia.until_values("orders", "a b").await;
+    asia.run("links takeover orders --yes").await;
+    us.link("asia", &asia).await;
+    us.run("links rejoin orders").await;
+    us.until_state("orders", "parted").await;
+    us.run("links reset orders --yes").await;
+    us.until_values("orders.strays", "own").await;
+    us.until_values("orders", "a b").await;
 }

@@ -213,7 +213,10 @@ async fn a_commit_in_the_mirror_outlives_a_restart_and_a_position_passes_a_marke
     eu.run("publish orders a --transaction").await;
     eu.run("groups seek theirs --kafka --stream orders --to offset:2").await;
     us.until_output("groups lag theirs --kafka", "orders 0 2 1 0").await;
-    us.run("groups seek theirs --kafka --stream orders --to offset:0").await;
-    us.until_output("links status", "has committed here").await;
+    eu.proxy.cut(true);
+    for group in ["theirs", "new"] {
+        us.run(&format!("groups seek {group} --kafka --stream orders --to offset:0")).await;
+        us.until_output("links status", &format!("`kafka/{group}` has committed here")).await;
+    }
     assert!(us.killed_and_started().await.run("links status").await.contains("has committed here"));
 }

@@ -297,10 +297,10 @@ tests:
       - alertname: LiftbridgeLinkDown
         eval_time: 20m
         exp_alerts:
-          - exp_labels: {severity: warning, link: eu, stream: orders}
+          - exp_labels: {severity: warning, link: eu}
             exp_annotations:
               summary: A link to another cluster does not copy, or needs an operator.
-              description: The link eu is not up for orders.
+              description: The link eu is not up in 1 rows of `links status`.
               runbook_url: docs/alerts.md#liftbridgelinkdown
       - alertname: LiftbridgeLinkBehind
         eval_time: 20m

@@ -167,12 +167,12 @@ groups:
           runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
 
       - alert: LiftbridgeLinkDown
-        expr: min by (job, link, stream) (liftbridge_link_up) == 0
+        expr: count by (job, link) (min by (job, link, stream) (liftbridge_link_up) == 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: A link to another cluster does not copy, or needs an operator.
-          description: "The link {{ $labels.link }} is not up for {{ $labels.stream }}."
+          description: "The link {{ $labels.link }} is not up in {{ $value }} rows of `links status`."
           runbook_url: docs/alerts.md#liftbridgelinkdown
 
       - alert: LiftbridgeLinkBehind

@@ -159,7 +159,7 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     assert sorted(page.values("liftbridge_controller")) == [0, 0, 1]
     assert [objections(server) for server in cluster] == [(3, UNCONVENTIONAL)] * 3
     assert objections(equipped)[1] <= UNCONVENTIONAL
-    mirror = new_server()
+    mirror = new_server("mirror")
     mirror.start()
     mirror.admin("links", "add", "eu", "--servers", cluster.a.grpc)
     mirror.admin("links", "mirror", "eu", "weather")

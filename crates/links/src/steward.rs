@@ -34,17 +34,17 @@ pub(crate) struct Steward {
     remote: Arc<Remote>,
     source: SourceDescription,
     asked: Option<(Vec<String>, Instant)>,
-    /// The versions here and there at which all streams were in line with the source.
-    followed: Option<(u64, u64)>,
+    /// The version here at which all streams were in line with `source`.
+    followed: Option<u64>,
     /// What the last look at the streams has found, by their names here.
-    of_streams: Findings,
+    of_streams: Vec<(String, Trouble)>,
     /// The switches for which the source is demoted, by generation.
     demoted: BTreeMap<StreamId, u64>,
     positions: positions::Copied,
 }
 
 /// What a round has found, by stream. The empty name stands for the link.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Findings(BTreeMap<String, LinkedStreamStatus>);
 
 impl Findings {
@@ -92,18 +92,12 @@ impl Steward {
         let looked = self.look_at_own(streams, !ready.is_empty()).await;
         self.describe(streams).await?;
         self.demote(streams, findings).await;
-        if self.followed != Some((version, self.source.version)) {
-            self.of_streams = Findings::default();
-            if self.follow(streams).await {
-                self.followed = Some((version, self.source.version));
-            }
+        if self.followed != Some(version) {
+            self.of_streams = self.follow(streams).await;
+            // What only waits is tried again in the next round.
+            self.followed = self.of_streams.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
-        for (name, found) in &self.of_streams.0 {
-            findings.of(name).notes.clone_from(&found.notes);
-            if !found.state.is_empty() {
-                findings.add(name, State::named(&found.state).because(&found.detail));
-            }
-        }
+        self.of_streams.iter().for_each(|(name, trouble)| findings.add(name, trouble.clone()));
         self.inherit_gaps(streams).await?;
         self.copy_positions(streams, looked, !ready.is_empty(), findings).await.map_err(
             |Trouble { state, detail }| state.because(format_args!("the positions of groups are not copied: {detail}")),

@@ -19,8 +19,8 @@ use crate::trouble::{State, Trouble};
 const SOURCE_PARTITIONS_MAX: u32 = 100_000;
 
 impl Steward {
-    /// Returns whether nothing has to be tried again.
-    pub(super) async fn follow(&mut self, streams: &[Stream]) -> bool {
+    /// Returns what has failed, by the names of the streams here.
+    pub(super) async fn follow(&self, streams: &[Stream]) -> Vec<(String, Trouble)> {
         let mut outcomes = self.adopt().await;
         for stream in streams {
             let outcome = match self.source_of(stream) {
@@ -29,12 +29,7 @@ impl Steward {
             };
             outcomes.push((stream.name().to_owned(), outcome));
         }
-        let mut is_done = true;
-        for (name, trouble) in outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
-            is_done &= trouble.state != State::Waiting;
-            self.of_streams.add(&name, trouble);
-        }
-        is_done
+        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))).collect()
     }
 
     /// Takes the new streams of the source.

@@ -16,6 +16,8 @@ use liftbridge_types::{
     StreamSettings, Timestamp,
 };
 
+pub use liftbridge_groups::PositionCopy;
+
 pub use self::positions::{PositionKind, Positions, QueueFacts};
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;

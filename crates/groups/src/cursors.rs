@@ -19,7 +19,7 @@ pub mod stored_cursor;
 pub use circumstances::Circumstances;
 pub use errors::CursorError;
 pub use group_place::GroupPlace;
-pub use machine::Cursors;
+pub use machine::{Cursors, KeptCursor};
 pub use replaying::ConnectionId;
 pub use requests::{
     CursorName, FetchCursor, FoundCursor, InTransaction, InvalidCursorName, PartitionExtent, PositionCorrection,

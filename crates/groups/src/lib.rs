@@ -9,10 +9,12 @@
 //!
 //! The two protocols and their stored forms are separate, because their clients rely on each.
 
+mod copies;
 pub mod cursors;
 pub mod kafka;
 pub mod members;
 mod pending;
 pub mod view;
 
+pub use copies::PositionCopy;
 pub use pending::{KeepsPositions, Transaction};

@@ -100,14 +100,11 @@ impl Links {
             }
             _ => caller.may(Need::on(Action::DescribeConsumerGroups, group_name(it))),
         };
-        let groups =
-            Vec::from_iter(self.all_positions(&streams).await?.into_iter().filter(may_see).map(positions_to_wire));
-        let answer = PositionsResponse { digest: 0, groups };
-        let digest = crc32fast::hash(format!("{:?}", Vec::from_iter(answer.groups.iter().map(sorted))).as_bytes());
-        Ok(PositionsResponse {
-            digest,
-            groups: if request.known_digest == Some(digest) { Vec::new() } else { answer.groups },
-        })
+        let mut all = self.all_positions(&streams).await?;
+        all.retain(may_see);
+        let digest = crc32fast::hash(format!("{all:?}").as_bytes());
+        all.truncate(if request.known_digest == Some(digest) { 0 } else { usize::MAX });
+        Ok(PositionsResponse { digest, groups: all.into_iter().map(positions_to_wire).collect() })
     }
 
     /// The positions of this cluster, one entry for each group and stream.
@@ -127,6 +124,7 @@ impl Links {
             let is_same = (later.kind, &later.name, &later.stream) == (first.kind, &first.name, &first.stream);
             if is_same {
                 first.offsets.append(&mut later.offsets);
+                first.is_own |= later.is_own;
             }
             is_same
         });
@@ -165,43 +163,31 @@ pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
     KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name)
 }
 
-/// The order of a map's entries differs from one answer to the next.
-fn sorted(wire: &GroupPositions) -> impl std::fmt::Debug {
-    (&wire.kind, &wire.name, &wire.stream, &wire.partitions, &wire.offsets, BTreeSet::from_iter(&wire.settings))
-}
-
-pub(crate) fn positions_to_wire(
-    Positions { kind, name, stream, offsets, has_members, queue }: Positions,
-) -> GroupPositions {
-    let QueueFacts { settings, is_share_group, has_kafka_defaults, has_worked } = queue;
-    let (kind, settings, (partitions, offsets)) =
-        (kind_name(kind).to_owned(), settings.into_iter().collect(), offsets.into_iter().unzip());
+pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
+    let Positions { kind, name, stream, offsets, texts, is_own, has_members, queue } = positions;
+    let QueueFacts { settings, is_share_group, has_kafka_defaults } = queue;
+    let (kind, (partitions, offsets)) = (kind_name(kind).to_owned(), offsets.into_iter().unzip());
+    let (texts, settings) = (texts.into_iter().collect(), settings.into_iter().collect());
     GroupPositions {
         kind,
         name,
         stream,
         partitions,
         offsets,
+        texts,
+        is_own,
         has_members,
         settings,
         is_share_group,
         has_kafka_defaults,
-        has_worked,
     }
 }
 
 /// `None` for a kind of a later release.
 pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
-    let GroupPositions { name, stream, has_members, is_share_group, has_kafka_defaults, has_worked, .. } = wire;
-    let queue =
-        QueueFacts { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults, has_worked };
+    let GroupPositions { name, stream, is_own, has_members, is_share_group, has_kafka_defaults, .. } = wire;
+    let queue = QueueFacts { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults };
     let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
-    Some(Positions {
-        kind,
-        name,
-        stream,
-        offsets: wire.partitions.into_iter().zip(wire.offsets).collect(),
-        has_members,
-        queue,
-    })
+    let (offsets, texts) = (wire.partitions.into_iter().zip(wire.offsets).collect(), wire.texts.into_iter().collect());
+    Some(Positions { kind, name, stream, offsets, texts, is_own, has_members, queue })
 }

@@ -89,7 +89,7 @@ impl Steward {
         // What is ready before the source is asked has its last partitions and positions afterwards.
         let ready = Vec::from_iter(streams.iter().filter(|it| self.links.is_ready_to_switch(it)));
         self.give_up_late_switches(streams).await?;
-        let looked = self.look_at_own(streams, !ready.is_empty()).await;
+
         self.describe(streams).await?;
         self.demote(streams, findings).await;
         if self.followed != Some(version) {
@@ -99,9 +99,9 @@ impl Steward {
         }
         self.of_streams.iter().for_each(|(name, trouble)| findings.add(name, trouble.clone()));
         self.inherit_gaps(streams).await?;
-        self.copy_positions(streams, looked, !ready.is_empty(), findings).await.map_err(
-            |Trouble { state, detail }| state.because(format_args!("the positions of groups are not copied: {detail}")),
-        )?;
+        self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(|Trouble { state, detail }| {
+            state.because(format_args!("the positions of groups are not copied: {detail}"))
+        })?;
         self.finish_switches(&ready).await
     }
 

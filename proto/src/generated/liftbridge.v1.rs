@@ -9887,6 +9887,9 @@ pub struct ForwardedSetCursor {
     /// The owner of a new cursor, such as `user:ada`. Empty: none.
     #[prost(string, tag = "3")]
     pub owner: ::prost::alloc::string::String,
+    /// Set if a link stores the position: whether it replaces one that was committed in this cluster.
+    #[prost(bool, optional, tag = "4")]
+    pub copy_replaces_own: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetCursorAnswer {
@@ -10359,6 +10362,9 @@ pub struct KafkaOffsetChanges {
     /// The owner of the new offsets, such as `user:ada`. Empty: none.
     #[prost(string, tag = "4")]
     pub owner: ::prost::alloc::string::String,
+    /// See `ForwardedSetCursor`.
+    #[prost(bool, optional, tag = "5")]
+    pub copy_replaces_own: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KafkaOffsetChange {
@@ -17523,8 +17529,12 @@ pub struct GroupPositions {
     pub is_share_group: bool,
     #[prost(bool, tag = "9")]
     pub has_kafka_defaults: bool,
+    /// Whether it has worked in the answering cluster. Otherwise all its positions are copies.
     #[prost(bool, tag = "10")]
-    pub has_worked: bool,
+    pub is_own: bool,
+    /// The texts of Kafka's offsets, by partition.
+    #[prost(map = "uint32, string", tag = "11")]
+    pub texts: ::std::collections::HashMap<u32, ::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DemoteRequest {

@@ -120,7 +120,7 @@ impl KafkaCalls<'_> {
         }
         let groups = self.make_groups_stream().await?;
         let (groups_partition, changes) = (partition_of_kafka_group(&group, &groups), changes.into_values().collect());
-        let changes = KafkaOffsetChanges { groups_partition, is_restored: false, changes, owner };
+        let changes = KafkaOffsetChanges { groups_partition, is_restored: false, copy: None, changes, owner };
         self.change_offsets(&changes, MOVE_PATIENCE).await
     }
 

@@ -6,10 +6,13 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::kafka_offset;
-use liftbridge_groups::cursors::{CursorName, Cursors, SetCursor};
-use liftbridge_groups::kafka::{Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
+use liftbridge_groups::PositionCopy;
+use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor, SetCursor};
+use liftbridge_groups::kafka::{
+    Group, Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group,
+};
 use liftbridge_metadata_raft::{Queue, QueuedStream, Stream};
-use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, group_of_cursor};
+use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, StreamId, group_of_cursor};
 
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
@@ -41,6 +44,10 @@ pub struct Positions {
     pub stream: String,
     /// By partition, with the meaning that the kind gives them.
     pub offsets: BTreeMap<u32, i64>,
+    /// The texts that Kafka's clients have stored with their offsets, by partition. None is empty.
+    pub texts: BTreeMap<u32, String>,
+    /// Whether it has worked in this cluster. Otherwise a link or a restore has stored all its positions.
+    pub is_own: bool,
     /// Whether clients are at work.
     pub has_members: bool,
     /// Only for a queue.
@@ -56,8 +63,31 @@ pub struct QueueFacts {
     pub is_share_group: bool,
     /// See [`Queue::has_kafka_defaults`].
     pub has_kafka_defaults: bool,
-    /// Whether it has given messages of the stream.
-    pub has_worked: bool,
+}
+
+impl Positions {
+    /// Without any position.
+    pub fn new(kind: PositionKind, name: String, stream: String) -> Self {
+        let (offsets, texts, is_own, has_members, queue) = Default::default();
+        Self { kind, name, stream, offsets, texts, is_own, has_members, queue }
+    }
+}
+
+/// One entry for each stream that the group reads.
+fn of_kafka_group(group: &Group, id_of: impl Fn(&str) -> Option<StreamId>) -> Vec<Positions> {
+    let (KafkaGroup { id, member_count, view, .. }, mut all) = (group.details(&id_of), BTreeMap::new());
+    for stream in view.streams().into_iter().filter(|name| id_of(name).is_some()) {
+        let none = Positions::new(PositionKind::Kafka, id.clone(), stream.to_owned());
+        all.insert(stream, Positions { has_members: member_count > 0, ..none });
+    }
+    for ((stream, partition), kept) in group.offsets_in(&id_of) {
+        let Some(positions) = all.get_mut(stream.as_str()) else { continue };
+        let (partition, text) = (partition.cast_unsigned(), &kept.committed.metadata);
+        positions.offsets.insert(partition, kept.committed.offset);
+        positions.texts.extend((!text.is_empty()).then(|| (partition, text.clone())));
+        positions.is_own |= !kept.is_copy;
+    }
+    all.into_values().collect()
 }
 
 impl LinkCalls<'_> {
@@ -88,29 +118,25 @@ impl LinkCalls<'_> {
         for partition in led {
             let found =
                 self.broker.cursors().look(partition, |it: &Cursors| Vec::from_iter(it.in_streams(id_of))).await;
-            for (CursorName { cursor, stream, partition }, position) in found.map_err(LinkError::unavailable)? {
+            for KeptCursor { name: CursorName { cursor, stream, partition }, position, is_copy } in
+                found.map_err(LinkError::unavailable)?
+            {
                 let has_members =
                     group_of_cursor(&cursor).is_some_and(|id| self.state(|it| it.groups().get(id).is_some()));
-                let (offsets, queue) = ([(partition.cast_unsigned(), position)].into(), QueueFacts::default());
-                all.push(Positions { kind: PositionKind::Cursor, name: cursor, stream, offsets, has_members, queue });
+                let offsets = [(partition.cast_unsigned(), position)].into();
+                all.push(Positions {
+                    offsets,
+                    is_own: !is_copy,
+                    has_members,
+                    ..Positions::new(PositionKind::Cursor, cursor, stream)
+                });
             }
         }
         for partition in self.broker.kafka().led_group_partitions() {
             let shard = self.broker.kafka().groups_in(partition).await.map_err(LinkError::unavailable)?;
-            let found = shard.with(|it: &mut Groups| Vec::from_iter(it.iter().map(|group| group.details(id_of)))).await;
-            for KafkaGroup { id, member_count, view, .. } in found.map_err(LinkError::unavailable)? {
-                all.extend(view.streams().into_iter().filter(|name| streams.contains(*name)).map(|stream| {
-                    let offsets = view.positions.get(stream).into_iter().flatten();
-                    Positions {
-                        kind: PositionKind::Kafka,
-                        name: id.clone(),
-                        stream: stream.to_owned(),
-                        offsets: offsets.map(|(partition, offset)| (partition.cast_unsigned(), *offset)).collect(),
-                        has_members: member_count > 0,
-                        queue: QueueFacts::default(),
-                    }
-                }));
-            }
+            let found =
+                shard.with(|it: &mut Groups| Vec::from_iter(it.iter().flat_map(|group| of_kafka_group(group, id_of))));
+            all.extend(found.await.map_err(LinkError::unavailable)?);
         }
         Ok(all)
     }
@@ -136,12 +162,13 @@ impl LinkCalls<'_> {
                         .iter()
                         .map(|it| (it.progress.head.id.place.partition.get(), kafka_offset(it.progress.oldest)))
                         .collect(),
+                    texts: BTreeMap::new(),
+                    is_own: own.iter().any(|it| it.progress.head.totals.given > 0),
                     has_members: !members.is_empty(),
                     queue: QueueFacts {
                         settings: queue.texts().clone(),
                         is_share_group: queue.is_share_group,
                         has_kafka_defaults: queue.has_kafka_defaults(),
-                        has_worked: own.iter().any(|it| it.progress.head.totals.given > 0),
                     },
                 }
             }));
@@ -153,14 +180,22 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the group has members, or its keeper does not answer.
-    pub async fn store_positions(self, stream: &Stream, positions: Positions) -> Result<(), LinkError> {
+    pub async fn store_positions(
+        self,
+        stream: &Stream,
+        positions: &Positions,
+        copy: PositionCopy,
+    ) -> Result<(), LinkError> {
         let Positions { kind, name, offsets, queue, .. } = positions;
-        let placed = Vec::from_iter(offsets.iter().map(|(partition, offset)| (partition.cast_signed(), *offset)));
         match kind {
             PositionKind::Cursor => {
-                let set = |(partition, position)| {
-                    let name =
-                        CursorName { cursor: name.clone(), stream: stream.name.to_string(), partition }.checked();
+                let set = |(partition, position): (u32, i64)| {
+                    let name = CursorName {
+                        cursor: name.clone(),
+                        stream: stream.name.to_string(),
+                        partition: partition.cast_signed(),
+                    }
+                    .checked();
                     async move {
                         let name = name.map_err(LinkError::unavailable)?;
                         let (member, connection_id, owner, transaction) = Default::default();
@@ -174,6 +209,7 @@ impl LinkCalls<'_> {
                             connection_id,
                             owner,
                             transaction,
+                            copy: Some(copy),
                         };
                         self.broker
                             .cursors()
@@ -182,30 +218,31 @@ impl LinkCalls<'_> {
                             .map_err(LinkError::unavailable)
                     }
                 };
-                stream::iter(placed).map(set).buffer_unordered(STORED_TOGETHER).try_collect().await
+                stream::iter(offsets.clone()).map(set).buffer_unordered(STORED_TOGETHER).try_collect().await
             }
-            PositionKind::Kafka => self.store_for_kafka(stream, &name, &placed).await.map_err(LinkError::unavailable),
-            PositionKind::Queue => self.store_for_queue(stream, &name, &offsets, queue).await,
+            PositionKind::Kafka => self.store_for_kafka(stream, positions, copy).await.map_err(LinkError::unavailable),
+            PositionKind::Queue => self.store_for_queue(stream, name, offsets, queue.clone()).await,
         }
     }
 
     async fn store_for_kafka(
         self,
         stream: &Stream,
-        group: &str,
-        offsets: &[(i32, i64)],
+        Positions { name: group, offsets, texts, .. }: &Positions,
+        copy: PositionCopy,
     ) -> Result<(), crate::KafkaGroupsError> {
         let groups_partition = partition_of_kafka_group(group, &*self.broker.kafka().make_groups_stream().await?);
-        for some in offsets.chunks(STORED_TOGETHER) {
+        for some in Vec::from_iter(offsets).chunks(STORED_TOGETHER) {
             let changes = Vec::from_iter(some.iter().map(|&(partition, offset)| KafkaOffsetChange {
                 group: group.to_owned(),
                 stream: stream.name.to_string(),
                 stream_id: stream.id,
-                partition,
-                offset: Some(offset),
-                metadata: String::new(),
+                partition: partition.cast_signed(),
+                offset: Some(*offset),
+                metadata: texts.get(partition).cloned().unwrap_or_default(),
             }));
-            let changes = KafkaOffsetChanges { groups_partition, is_restored: false, changes, owner: None };
+            let changes =
+                KafkaOffsetChanges { groups_partition, is_restored: false, copy: Some(copy), changes, owner: None };
             self.broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await?;
         }
         Ok(())

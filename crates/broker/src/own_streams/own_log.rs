@@ -170,6 +170,7 @@ mod tests {
                     connection_id: None,
                     owner: None,
                     transaction: None,
+                    copy: None,
                 },
                 &ada,
             ))

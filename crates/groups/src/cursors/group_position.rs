@@ -187,6 +187,7 @@ mod tests {
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         };
         let around = Circumstances { agreed: LogIndex::new(20), stream: Some(STREAM), group };
         follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &around)

@@ -10,6 +10,7 @@ use liftbridge_keeper::{Holdings, TableUse};
 use liftbridge_types::Offset;
 
 use super::record::{Cursor, Pending, owner_in};
+use crate::copies::is_copy;
 
 /// The most memory that the cursors of one partition may take. One owner gets half of it at most.
 const INDEX_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -33,6 +34,7 @@ struct Entry {
     at: Offset,
     /// `None` = deleted.
     cursor: Option<Cursor>,
+    is_copy: bool,
 }
 
 /// The newest record of a key may be among the damaged ones.
@@ -53,7 +55,8 @@ impl CursorIndex {
         if cursor.is_some() || pending.is_some() || self.damaged_end > Offset::ZERO {
             let owner = owner_in(&record.headers).map(|owner| self.holdings.shared(owner));
             self.holdings.add(owner.as_ref(), bytes_of(key));
-            self.cursors.insert(key[..].into(), Entry { owner, at: record.offset, cursor });
+            self.cursors
+                .insert(key[..].into(), Entry { owner, at: record.offset, cursor, is_copy: is_copy(&record.headers) });
         }
     }
 
@@ -71,6 +74,10 @@ impl CursorIndex {
             None if self.damaged_end == Offset::ZERO => Ok(None),
             Some(_) | None => Err(MaybeLost),
         }
+    }
+
+    pub(super) fn is_copy(&self, key: &[u8]) -> bool {
+        self.cursors.get(key).is_some_and(|entry| entry.is_copy)
     }
 
     /// The keys of all cursors that have a position.

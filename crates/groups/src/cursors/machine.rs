@@ -24,6 +24,7 @@ use super::index::{CursorIndex, MaybeLost};
 use super::record::{Cursor, Pending, Replay, message};
 use super::replaying::{ConnectionId, Replaying};
 use super::requests::{CursorName, PartitionExtent, PositionCorrection, SetCursor};
+use crate::copies::{copy_header, is_copy};
 use crate::members::GroupReader;
 use crate::pending::{KeepsPositions, Transaction};
 
@@ -44,6 +45,18 @@ struct Value {
     /// `None` = deleted.
     cursor: Option<Cursor>,
     pending: Option<Pending>,
+    is_copy: bool,
+}
+
+/// A committed cursor, for a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptCursor {
+    /// Its name.
+    pub name: CursorName,
+    /// Its position.
+    pub position: i64,
+    /// Whether a link or a restore has stored the position.
+    pub is_copy: bool,
 }
 
 impl Machine for Cursors {
@@ -76,10 +89,8 @@ impl Machine for Cursors {
         let waiting = self.effects.records.iter();
         self.unwritten = waiting
             .filter_map(|record| {
-                Some((
-                    record.key.clone()?,
-                    Value { cursor: Cursor::decode(&record.value), pending: Pending::in_headers(&record.headers) },
-                ))
+                let (cursor, pending) = (Cursor::decode(&record.value), Pending::in_headers(&record.headers));
+                Some((record.key.clone()?, Value { cursor, pending, is_copy: is_copy(&record.headers) }))
             })
             .collect();
     }
@@ -106,7 +117,7 @@ impl KeepsPositions for Cursors {
             Some((key.clone(), if commits { cursor } else { self.newest(key).ok()? }))
         });
         for (key, cursor) in BTreeMap::from_iter(ended) {
-            self.write(key, Value { cursor, pending: None }, None);
+            self.write(key, Value { cursor, pending: None, is_copy: false }, None);
         }
     }
 }
@@ -131,6 +142,10 @@ impl Cursors {
         self.unwritten.get(key).map_or_else(|| self.committed.pending.get(key).copied(), |value| value.pending)
     }
 
+    fn is_copy(&self, key: &Bytes) -> bool {
+        self.unwritten.get(key).map_or_else(|| self.committed.is_copy(key), |value| value.is_copy)
+    }
+
     /// While a position is pending, only its producer uses the cursor. A member that began at the position before would
     /// repeat work that is about to be committed.
     fn check_turn(&self, key: &Bytes, own: Option<Transaction>) -> Result<(), CursorError> {
@@ -153,7 +168,7 @@ impl Cursors {
     fn write(&mut self, key: Bytes, value: Value, client: Option<&Owner>) {
         let owner = self.committed.owner_of(&key).or(client);
         let mut record = message(key.clone(), value.cursor.map(Cursor::encode).unwrap_or_default(), owner);
-        record.headers.extend(value.pending.map(Pending::header));
+        record.headers.extend(value.pending.map(Pending::header).into_iter().chain(value.is_copy.then(copy_header)));
         self.effects.records.push(record);
         self.unwritten.insert(key, value);
     }
@@ -219,12 +234,13 @@ impl Cursors {
         })
     }
 
-    /// All cursors in the streams that `id_of` finds, those of groups too, with their positions.
-    pub fn in_streams(&self, id_of: impl Fn(&str) -> Option<StreamId>) -> impl Iterator<Item = (CursorName, i64)> {
+    /// All cursors in the streams that `id_of` finds, those of groups too.
+    pub fn in_streams(&self, id_of: impl Fn(&str) -> Option<StreamId>) -> impl Iterator<Item = KeptCursor> {
         self.committed.entries().filter_map(move |(key, stored)| {
             let (cursor, stream, partition) = super::record::parts_of(key)?;
             let name = || CursorName { cursor: cursor.to_owned(), stream: stream.to_owned(), partition };
-            stored.is_of(Some(id_of(stream)?)).then(|| (name(), stored.position))
+            let kept = || KeptCursor { name: name(), position: stored.position, is_copy: self.committed.is_copy(key) };
+            stored.is_of(Some(id_of(stream)?)).then(kept)
         })
     }
 
@@ -240,7 +256,7 @@ impl Cursors {
         extent: Option<&PartitionExtent>,
         around: &Circumstances<'_>,
     ) -> Result<(), CursorError> {
-        let SetCursor { name, position, stream: read, reset, member, connection_id, owner, .. } = set;
+        let SetCursor { name, position, stream: read, reset, member, connection_id, owner, copy, .. } = set;
         let named = [read.map(StreamId::get), member.as_ref().map(|member| member.epoch.get())];
         around.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
         // A client that has read a deleted stream cannot set a position in the new stream of that name.
@@ -254,6 +270,10 @@ impl Cursors {
         let is_nowhere = matches!(found, Ok(None));
         let stored = found.ok().flatten();
         let present = stored.filter(|cursor| cursor.is_of(around.stream));
+        let (was_copy, is_copy) = (self.is_copy(&key), copy.is_some());
+        if present.is_some() && !was_copy && copy.is_some_and(|copy| !copy.replaces_own) {
+            return Ok(());
+        }
         let next = match group_of_cursor(&name.cursor) {
             Some(group) => {
                 let is_replayed = present.is_some_and(|present| present.replay.is_some());
@@ -268,17 +288,17 @@ impl Cursors {
             let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
             let next = group_position::in_transaction(set, present, next, around)?;
             let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
-            return self.store(key, Value { cursor, pending }, owner.as_ref());
+            return self.store(key, Value { cursor, pending, is_copy }, owner.as_ref());
         }
         let is_there =
             |next: &Cursor| present.is_some_and(|at| (at.position, at.replay) == (next.position, next.replay));
-        let Some(next) = next.filter(|next| !is_there(next)) else { return Ok(()) };
+        let Some(next) = next.filter(|next| !is_there(next) || was_copy != is_copy) else { return Ok(()) };
         if *position == -1 && is_nowhere {
             return Ok(());
         }
         self.store(
             key.clone(),
-            Value { cursor: Some(next).filter(|_| *position != -1), pending: None },
+            Value { cursor: Some(next).filter(|_| *position != -1), pending: None, is_copy },
             owner.as_ref(),
         )?;
         match connection_id.as_ref().filter(|_| next.replay.is_some_and(|replay| !replay.begins)) {
@@ -310,7 +330,7 @@ impl Cursors {
         let replay = replay.map(|replay| Replay { begins: false, ..replay });
         self.store(
             key,
-            Value { cursor: Some(Cursor { position, stream: Some(stream), replay }), pending: None },
+            Value { cursor: Some(Cursor { position, stream: Some(stream), replay }), pending: None, is_copy: false },
             owner.as_ref(),
         )?;
         Ok(next_behind(position))

@@ -9,6 +9,7 @@ use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::record::{clients_key, key, partition_of};
 use super::replaying::ConnectionId;
+use crate::PositionCopy;
 use crate::members::GroupReader;
 
 /// The longest name of a cursor, and of the stream in which it is a position. A group's cursor includes the name of
@@ -97,6 +98,8 @@ pub struct SetCursor {
     pub owner: Option<Owner>,
     /// With it, the position counts only if that transaction commits.
     pub transaction: Option<InTransaction>,
+    /// Set if a link stores the position.
+    pub copy: Option<PositionCopy>,
 }
 
 /// The transaction of a position.

@@ -5,6 +5,7 @@ use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 use super::group::{Group, Step};
 use super::record::{Committed, GroupRecord, KeptOffset, with_owners, with_pending};
 use super::room::{ENTRY_BYTES, Held, Room};
+use crate::copies::copy_header;
 use crate::pending::Transaction;
 
 /// The most bytes of the text that a client stores with an offset. Kafka has the same limit.
@@ -39,7 +40,7 @@ impl Group {
             self.add_pending(place, committed, transaction, step)?;
         } else {
             let Held { owner, .. } = self.room_for_offset(&place, &committed, &mut step.room).ok_or(no_room)?;
-            self.store_offset(place, Some(KeptOffset { committed, owner }), step);
+            self.store_offset(place, Some(KeptOffset { committed, is_copy: false, owner }), step);
         }
         self.owner = itself.owner;
         Ok(())
@@ -69,7 +70,8 @@ impl Group {
     pub(super) fn write_offset(&self, place: (String, i32), step: &mut Step<'_>) {
         let (kept, pending) = (self.offsets.get(&place), self.pending.get(&place));
         let record = GroupRecord::Offset(self.id.clone(), place, kept.map(|kept| kept.committed.clone())).encode();
-        let record = with_pending(record, pending.map_or(&[], Vec::as_slice));
+        let mut record = with_pending(record, pending.map_or(&[], Vec::as_slice));
+        record.headers.extend(kept.is_some_and(|kept| kept.is_copy).then(copy_header));
         step.effects.records.push(with_owners(record, kept.map(|kept| kept.owner.as_ref())));
     }
 
@@ -110,14 +112,14 @@ impl Group {
         self.offsets.insert(place, kept);
     }
 
-    pub(super) fn count_offset(&mut self, topic: &str, KeptOffset { committed, owner }: &KeptOffset) {
+    pub(super) fn count_offset(&mut self, topic: &str, KeptOffset { committed, owner, .. }: &KeptOffset) {
         self.offsets_held.add(owner.as_ref(), offset_bytes(topic, committed) as u64);
         // A group that never had members has no record of its own.
         self.owner = self.owner.take().or_else(|| owner.clone());
         self.used_at = self.used_at.max(committed.at);
     }
 
-    pub(super) fn uncount_offset(&mut self, topic: &str, KeptOffset { committed, owner }: &KeptOffset) {
+    pub(super) fn uncount_offset(&mut self, topic: &str, KeptOffset { committed, owner, .. }: &KeptOffset) {
         self.offsets_held.remove(owner.as_ref(), offset_bytes(topic, committed) as u64);
     }
 }

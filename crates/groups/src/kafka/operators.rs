@@ -10,8 +10,9 @@ use liftbridge_types::{Message, Offset, StreamId, Timestamp};
 use thiserror::Error;
 
 use super::group::{Group, Member};
-use super::record::{Committed, GroupRecord};
+use super::record::{Committed, GroupRecord, KeptOffset};
 use super::state::{Groups, OffsetChange};
+use crate::PositionCopy;
 use crate::view::{GroupView, MemberView};
 
 /// A group of Kafka's clients.
@@ -56,6 +57,8 @@ pub struct KafkaOffsetChanges {
     pub groups_partition: i32,
     /// Whether the offsets come from a backup. Then their groups may have members, which wait for the offsets.
     pub is_restored: bool,
+    /// Set if a link stores the offsets.
+    pub copy: Option<PositionCopy>,
     /// The changes.
     pub changes: Vec<KafkaOffsetChange>,
     /// The owner of the new offsets. A restore has none.
@@ -144,7 +147,7 @@ impl Groups {
     /// When an operator's change is not possible. Then none is made.
     pub fn change_offsets(
         &mut self,
-        KafkaOffsetChanges { is_restored, changes, owner, .. }: KafkaOffsetChanges,
+        KafkaOffsetChanges { is_restored, copy, changes, owner, .. }: KafkaOffsetChanges,
         id_of: impl Fn(&str) -> Option<StreamId>,
     ) -> Result<(), KafkaGroupsError> {
         let changes = Vec::from_iter(changes.into_iter().map(OffsetChange::from));
@@ -152,9 +155,11 @@ impl Groups {
             self.store_offsets(changes);
             return Ok(());
         }
-        self.move_offsets(changes, owner.as_ref(), |topic, it| counts(topic, it, &id_of)).map_err(|code| match code {
-            ErrorCode::NON_EMPTY_GROUP => KafkaGroupsError::HasMembers,
-            _ => KafkaGroupsError::Full,
+        self.move_offsets(changes, owner.as_ref(), copy, |topic, it| counts(topic, it, &id_of)).map_err(|code| {
+            match code {
+                ErrorCode::NON_EMPTY_GROUP => KafkaGroupsError::HasMembers,
+                _ => KafkaGroupsError::Full,
+            }
         })
     }
 }
@@ -184,12 +189,18 @@ impl Group {
             partitions: member.named_partitions(),
         }));
         view.members.sort_unstable_by(|left, right| left.id.cmp(&right.id));
-        for ((topic, partition), kept) in
-            self.offsets.iter().filter(|((it, _), kept)| counts(it, &kept.committed, &id_of))
-        {
+        for ((topic, partition), kept) in self.offsets_in(id_of) {
             view.place(topic, *partition, kept.committed.offset);
         }
         KafkaGroup { view, ..self.summary() }
+    }
+
+    /// Its offsets in the streams that `id_of` finds.
+    pub fn offsets_in(
+        &self,
+        id_of: impl Fn(&str) -> Option<StreamId>,
+    ) -> impl Iterator<Item = (&(String, i32), &KeptOffset)> {
+        self.offsets.iter().filter(move |((topic, _), kept)| counts(topic, &kept.committed, &id_of))
     }
 }
 

@@ -34,7 +34,7 @@ impl Group {
         }
         let before = own.first().map(|it| it.kept.held(&place.0)).unwrap_or_default();
         let Held { owner, .. } = step.room.resize(&before, bytes).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
-        let kept = KeptOffset { committed: Committed { at: step.now, ..committed }, owner };
+        let kept = KeptOffset { committed: Committed { at: step.now, ..committed }, is_copy: false, owner };
         others.push(PendingOffset { transaction, kept });
         self.set_pending(&place, others);
         self.write_offset(place, step);

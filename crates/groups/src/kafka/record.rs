@@ -211,6 +211,8 @@ pub(super) fn owners_in(headers: &[Header]) -> impl Iterator<Item = Option<Owner
 #[derive(Clone, Debug)]
 pub struct KeptOffset {
     pub committed: Committed,
+    /// Whether a link or a restore has stored it.
+    pub is_copy: bool,
     pub(super) owner: Option<Owner>,
 }
 
@@ -246,7 +248,7 @@ pub(super) fn pending_in(headers: &[Header]) -> Result<Vec<PendingOffset>, Decod
         let id = ProducerId::new(producer_id.cast_unsigned()).ok()?;
         let epoch = ProducerEpoch::new(producer_epoch.cast_unsigned().into()).ok()?;
         let transaction = Transaction { producer: Producer { id, epoch }, serial: serial.cast_unsigned() };
-        Some(PendingOffset { transaction, kept: KeptOffset { committed, owner: Owner::parse(&owner) } })
+        Some(PendingOffset { transaction, kept: KeptOffset { committed, is_copy: false, owner: Owner::parse(&owner) } })
     };
     Ok(Vec::<StoredPending>::decode(header.value.clone(), FORM)?.into_iter().filter_map(pending).collect())
 }

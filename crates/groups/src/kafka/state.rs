@@ -18,6 +18,7 @@ use super::heartbeats::{Beat, Heard};
 use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup, owners_in, pending_in};
 use super::room::{MEMORY, Room};
 use super::rules::GroupRules;
+use crate::copies::{PositionCopy, is_copy};
 use crate::pending::{KeepsPositions, Transaction};
 
 /// How long a marker is remembered at least. An offset whose join takes longer may have to be sent again.
@@ -134,7 +135,11 @@ impl Groups {
                 self.entry(&id).group.restore(stored.unwrap_or_else(StoredGroup::default), owners, now)
             }
             Some(GroupRecord::Offset(id, place, committed)) => {
-                let kept = committed.map(|committed| KeptOffset { committed, owner: owners.next().flatten() });
+                let kept = committed.map(|committed| KeptOffset {
+                    committed,
+                    is_copy: is_copy(headers),
+                    owner: owners.next().flatten(),
+                });
                 let group = &mut self.entry(&id).group;
                 group.set_pending(&place, pending_in(headers)?);
                 group.set_offset(place, kept);
@@ -243,7 +248,7 @@ impl Groups {
     /// Each gets an owner at its next commit.
     pub(super) fn store_offsets(&mut self, changes: Vec<OffsetChange>) {
         for OffsetChange { group, place, committed } in changes {
-            let kept = committed.map(|committed| KeptOffset { committed, owner: None });
+            let kept = committed.map(|committed| KeptOffset { committed, is_copy: true, owner: None });
             self.change(&group, |group, step| group.store_offset(place, kept, step));
         }
     }
@@ -253,6 +258,7 @@ impl Groups {
         &mut self,
         changes: Vec<OffsetChange>,
         owner: Option<&Owner>,
+        copy: Option<PositionCopy>,
         counts: impl Fn(&str, &Committed) -> bool,
     ) -> Result<(), ErrorCode> {
         let (mut emptied, mut room, mut checked) = (BTreeSet::new(), self.room_of(owner), Vec::new());
@@ -262,6 +268,11 @@ impl Groups {
             let group = self.get(&id).unwrap_or(&new);
             if group.phase != Phase::Empty {
                 return Err(ErrorCode::NON_EMPTY_GROUP);
+            }
+            let is_own = |kept: &KeptOffset| !kept.is_copy && counts(&place.0, &kept.committed);
+            let has_own = group.is_pending(&place) || group.offsets.get(&place).is_some_and(is_own);
+            if has_own && copy.is_some_and(|copy| !copy.replaces_own) {
+                continue;
             }
             let Some(committed) = committed else {
                 emptied.insert(id.clone());
@@ -274,7 +285,7 @@ impl Groups {
                 self.note_refusal(room);
                 return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
             };
-            checked.push((id, place, Some(KeptOffset { committed, owner: held.owner })));
+            checked.push((id, place, Some(KeptOffset { committed, is_copy: copy.is_some(), owner: held.owner })));
         }
         for (id, place, kept) in checked {
             self.change(&id, |group, step| group.store_offset(place, kept, step));

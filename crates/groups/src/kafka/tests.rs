@@ -15,6 +15,7 @@ use super::record::{Committed, GroupRecord};
 use super::rules::GroupRules;
 use super::state::{Groups, OffsetChange};
 use super::{Beat, Catalog, Committer, Partition, Topic};
+use crate::PositionCopy;
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -265,7 +266,7 @@ fn a_group_with_members_takes_a_restore_and_refuses_a_move() {
     groups.join_as("", None, 1);
     groups.store_offsets(vec![offset_change("t", Some(40))]);
     assert_eq!(
-        groups.move_offsets(vec![offset_change("t", Some(0))], None, |_, _| true),
+        groups.move_offsets(vec![offset_change("t", Some(0))], None, None, |_, _| true),
         Err(ErrorCode::NON_EMPTY_GROUP)
     );
     assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.committed.offset)), [40]);
@@ -274,9 +275,25 @@ fn a_group_with_members_takes_a_restore_and_refuses_a_move() {
 #[test]
 fn a_group_is_deleted_with_its_last_offset_that_counts() {
     let (mut groups, counts) = (Groups::new(rules(), 0), |topic: &str, _: &Committed| topic != "gone");
-    groups.move_offsets(["a", "b", "gone"].map(|topic| offset_change(topic, Some(1))).into(), None, counts).unwrap();
-    groups.move_offsets(vec![offset_change("a", None)], None, counts).unwrap();
+    groups
+        .move_offsets(["a", "b", "gone"].map(|topic| offset_change(topic, Some(1))).into(), None, None, counts)
+        .unwrap();
+    groups.move_offsets(vec![offset_change("a", None)], None, None, counts).unwrap();
     assert_eq!(groups.get(GROUP).unwrap().offsets.len(), 2);
-    groups.move_offsets(vec![offset_change("b", None)], None, counts).unwrap();
+    groups.move_offsets(vec![offset_change("b", None)], None, None, counts).unwrap();
     assert!(groups.get(GROUP).is_none() && replayed(rules(), &groups.effects.records, 0).get(GROUP).is_none());
+}
+
+#[test]
+fn a_copy_replaces_a_copy_and_leaves_a_commit_alone_also_after_a_restart() {
+    let (mut groups, mut records) = (Groups::new(rules(), 0), Vec::new());
+    let [careful, replacing] = [false, true].map(|replaces_own| Some(PositionCopy { replaces_own }));
+    for (copy, offset, kept) in
+        [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]
+    {
+        groups.move_offsets(vec![offset_change("t", Some(offset))], None, copy, |_, _| true).unwrap();
+        records.append(&mut groups.effects.records);
+        groups = replayed(rules(), &records, 0);
+        assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.committed.offset)), [kept]);
+    }
 }

@@ -185,6 +185,7 @@ async fn move_own_group(
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         });
     }
     for set in moves.into_iter().filter(|_| !wanted.preview) {

@@ -3,23 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use liftbridge_broker::{PositionKind, Positions};
+use liftbridge_broker::{PositionCopy, PositionKind, Positions};
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_types::{Offset, group_of_cursor};
 
 /// Positions by partition.
 pub(crate) type Offsets = BTreeMap<u32, i64>;
-
-/// What to do with one group in one stream.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    /// Store these. There may be none.
-    Store(Offsets),
-    /// It has members here now.
-    Leave,
-    /// It has committed here. The source's positions would make it skip messages, so it is left alone from now on.
-    LeaveForGood,
-}
 
 /// The source's positions, none beyond what the mirror has. A partition whose log is not known is left out.
 pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Offset>>) -> Offsets {
@@ -38,25 +27,22 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
     theirs.offsets.iter().filter_map(cap).collect()
 }
 
-/// Whether a group has worked here since the link left it at `left`.
-pub(crate) fn has_committed(own: &Positions, left: &Offsets) -> bool {
-    let has_moved = |(partition, offset)| left.get(partition) != Some(offset);
-    if own.kind == PositionKind::Queue { own.queue.has_worked } else { own.offsets.iter().any(has_moved) }
+/// The terms on which a group here gets the source's positions. `None` if it keeps its own, because the source's could
+/// make it skip messages. In a former source, a group follows once it has moved to the new one.
+pub(crate) fn terms(theirs: &Positions, own: Option<&Positions>, was_source: bool) -> Option<PositionCopy> {
+    let replaces_own = was_source && theirs.is_own;
+    (replaces_own || own.is_none_or(|own| !own.is_own)).then_some(PositionCopy { replaces_own })
 }
 
-/// `left` is how the link has last left or found the group. In a former source, the groups are those of the new one,
-/// and their last commits come late. So only members count there.
-pub(crate) fn step(wanted: Offsets, own: Option<&Positions>, left: Option<&Offsets>, was_source: bool) -> Step {
-    let Some(own) = own else { return Step::Store(wanted) };
-    if left.is_some_and(|left| has_committed(own, left)) && !was_source {
-        return Step::LeaveForGood;
+/// Those of the `wanted` positions that have to be stored. A queue begins anew, so it needs all or none.
+pub(crate) fn changed(wanted: Positions, own: Option<&Positions>) -> Option<Positions> {
+    let Some(own) = own else { return Some(wanted).filter(|it| !it.offsets.is_empty()) };
+    let mut offsets = wanted.offsets.clone();
+    offsets.retain(|id, offset| (own.offsets.get(id), own.texts.get(id)) != (Some(offset), wanted.texts.get(id)));
+    if wanted.kind == PositionKind::Queue {
+        return (!offsets.is_empty() || own.queue.settings != wanted.queue.settings).then_some(wanted);
     }
-    if own.has_members {
-        return Step::Leave;
-    }
-    let differs = |partition: &u32, offset: &i64| own.offsets.get(partition) != Some(offset);
-    let takes_all = own.kind == PositionKind::Queue && wanted.iter().any(|(partition, it)| differs(partition, it));
-    Step::Store(wanted.into_iter().filter(|(partition, it)| takes_all || differs(partition, it)).collect())
+    (!offsets.is_empty()).then_some(Positions { offsets, ..wanted })
 }
 
 #[cfg(test)]
@@ -64,8 +50,7 @@ mod tests {
     use super::*;
 
     fn at(kind: PositionKind, name: &str, offset: i64) -> Positions {
-        let (name, stream, offsets) = (name.to_owned(), "orders".to_owned(), [(0, offset)].into());
-        Positions { kind, name, stream, offsets, has_members: false, queue: Default::default() }
+        Positions { offsets: [(0, offset)].into(), ..Positions::new(kind, name.to_owned(), "orders".to_owned()) }
     }
 
     #[test]
@@ -78,10 +63,23 @@ mod tests {
 
     #[test]
     fn a_group_that_works_in_the_mirror_is_left_alone() {
-        let (wanted, own) = (|| Offsets::from([(0, 9)]), at(PositionKind::Kafka, "a", 5));
-        assert_eq!(step(wanted(), Some(&own), Some(&own.offsets), false), Step::Store(wanted()));
-        assert_eq!(step(wanted(), Some(&own), Some(&[(0, 4)].into()), false), Step::LeaveForGood);
-        assert_eq!(step(wanted(), Some(&own), Some(&[(0, 4)].into()), true), Step::Store(wanted()));
-        assert_eq!(step(wanted(), Some(&Positions { has_members: true, ..own }), None, true), Step::Leave);
+        let copy = at(PositionKind::Kafka, "a", 5);
+        let own = Positions { is_own: true, ..copy.clone() };
+        let replaces = |theirs, here, was_source| terms(theirs, here, was_source).map(|it| it.replaces_own);
+        assert_eq!(
+            [None, Some(&copy), Some(&own)].map(|here| replaces(&own, here, false)),
+            [Some(false), Some(false), None]
+        );
+        assert_eq!([&own, &copy].map(|theirs| replaces(theirs, Some(&own), true)), [Some(true), None]);
+    }
+
+    #[test]
+    fn only_what_differs_is_stored() {
+        let own = at(PositionKind::Kafka, "a", 5);
+        let (more, with_text) = ([(0, 5), (1, 7)].into(), [(0, "time".to_owned())].into());
+        let stored = |wanted| changed(wanted, Some(&own)).map(|it| Vec::from_iter(it.offsets.into_keys()));
+        assert_eq!(stored(own.clone()), None);
+        assert_eq!(stored(Positions { offsets: more, ..own.clone() }), Some(vec![1]));
+        assert_eq!(stored(Positions { texts: with_text, ..own.clone() }), Some(vec![0]));
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{Findings, Steward};
 use crate::Links;
-use crate::rules::positions::{Offsets, Step, capped, has_committed, step};
+use crate::rules::positions::{Offsets, capped, changed, terms};
 use crate::source::{group_name, kind_name, positions_from_wire};
 use crate::stored::Stream;
 use crate::trouble::Trouble;
@@ -38,8 +38,6 @@ pub(super) struct Copied {
     is_settled: bool,
     at: Option<Instant>,
     queues_at: Option<Instant>,
-    /// How the link has last left or found the groups of each stream.
-    left: BTreeMap<StreamId, BTreeMap<String, Offsets>>,
     /// The groups that have members here, by stream.
     busy: BTreeSet<(String, String)>,
 }
@@ -58,50 +56,31 @@ fn label(positions: &Positions) -> String {
 }
 
 impl Steward {
-    /// Reads the positions here, and notes the groups that have committed. A later controller could not tell their
-    /// positions from copied ones, so this does not wait for the source. Returns whether it was time for it.
-    pub(super) async fn look_at_own(&mut self, streams: &[Stream], is_last: bool) -> Result<bool, Trouble> {
-        let (links, copied) = (&self.links, &mut self.positions);
-        let mirrors = Vec::from_iter(streams.iter().filter(|it| it.stored.mirrored.is_some()));
-        copied.left.retain(|id, _| mirrors.iter().any(|it| it.agreed.id == *id));
-        if mirrors.is_empty() || !is_last && copied.at.is_some_and(|at| at.elapsed() < INTERVAL) {
-            return Ok(false);
-        }
-        let own = links.all_positions(&mirrors.iter().map(|it| it.name().to_owned()).collect()).await?;
-        copied.is_settled &= own == copied.own;
-        copied.own = own;
-        for stream in mirrors {
-            let own = copied.own.iter().filter(|it| it.stream == stream.name());
-            let found = || own.clone().map(|it| (label(it), it.offsets.clone())).collect();
-            let (left, none) = (&*copied.left.entry(stream.agreed.id).or_insert_with(found), Offsets::new());
-            let moved = own.filter(|it| has_committed(it, left.get(&label(it)).unwrap_or(&none))).map(label);
-            let new = Vec::from_iter(moved.filter(|it| !stream.stored.own_groups.contains(it)));
-            if !new.is_empty() && !stream.stored.was_source {
-                let noted = links.change_stream(stream.name(), |it| {
-                    let groups = &mut it.stored.own_groups;
-                    let room = OWN_GROUPS_MAX.saturating_sub(groups.len());
-                    groups.extend(Vec::from_iter(new.iter().filter(|it| !groups.contains(it)).take(room).cloned()));
-                    Ok(())
-                });
-                noted.await?;
-            }
-        }
-        Ok(true)
-    }
-
-    /// `looked` is the outcome of [`Self::look_at_own`]. `is_last` says that a switch ends after this.
+    /// `is_last` says that a switch ends after this.
     pub(super) async fn copy_positions(
         &mut self,
         streams: &[Stream],
-        looked: Result<bool, Trouble>,
         is_last: bool,
         findings: &mut Findings,
     ) -> Result<(), Trouble> {
-        let outcome = if looked? { self.copy_changed(streams, is_last).await } else { Ok(()) };
+        let is_due = is_last || self.positions.at.is_none_or(|at| at.elapsed() >= INTERVAL);
+        let outcome = if is_due { self.copy_changed(streams, is_last).await } else { Ok(()) };
         for (stream, group) in &self.positions.busy {
             findings.of(stream).notes.push(format!("`{group}` has members here, so its position is not copied"));
         }
         outcome
+    }
+
+    /// Notes the groups that work in a mirror. Operators see them, and the source learns of them when it is demoted.
+    async fn note_own_groups(&self, stream: &Stream, own: &[&Positions]) -> Result<(), Trouble> {
+        let groups = Vec::from_iter(own.iter().filter(|it| it.is_own).map(|it| label(it)).take(OWN_GROUPS_MAX));
+        let noted = self.links.change_stream(stream.name(), |it| {
+            if it.stored.mirrored.is_some() && !it.stored.was_source {
+                it.stored.own_groups.clone_from(&groups);
+            }
+            Ok(())
+        });
+        Ok(noted.await.map(drop)?)
     }
 
     async fn copy_changed(&mut self, streams: &[Stream], is_last: bool) -> Result<(), Trouble> {
@@ -126,7 +105,9 @@ impl Steward {
         }
         let request = self.positions.request.clone();
         let answer = self.remote.ask(|mut it| async move { it.positions(request).await }).await?;
+        let own = self.links.all_positions(&mirrors.iter().map(|(own, _)| own.name().to_owned()).collect()).await?;
         let copied = &mut self.positions;
+        copied.is_settled &= std::mem::replace(&mut copied.own, own) == copied.own;
         if copied.request.known_digest.replace(answer.digest) != Some(answer.digest) {
             (copied.theirs, copied.is_settled) =
                 (answer.groups.into_iter().filter_map(positions_from_wire).collect(), false);
@@ -146,49 +127,35 @@ impl Steward {
         let takes_queues = is_last || self.positions.queues_at.is_none_or(|at| at.elapsed() > QUEUE_INTERVAL);
         (self.positions.is_settled, self.positions.busy) = (true, BTreeSet::new());
         for (stream, source) in mirrors {
-            let own = own.iter().filter(|it| it.stream == stream.name()).collect();
-            let stored = self.store(Mirror { stream, source, own, logs: &logs, takes_queues }).await;
-            // A part may be stored. That must not look like a commit of the group.
-            stored.inspect_err(|_| drop(self.positions.left.remove(&stream.agreed.id)))?;
+            let own = Vec::from_iter(own.iter().filter(|it| it.stream == stream.name()));
+            self.note_own_groups(stream, &own).await?;
+            self.store(Mirror { stream, source, own, logs: &logs, takes_queues }).await?;
         }
         Ok(())
     }
 
     async fn store(&mut self, Mirror { stream, source, own, logs, takes_queues }: Mirror<'_>) -> Result<(), Trouble> {
-        let (links, copied, none) = (&self.links, &mut self.positions, Offsets::new());
-        let left = copied.left.entry(stream.agreed.id).or_default();
-        let groups = stream.stored.mirrored.iter().flat_map(|it| &it.options).flat_map(|it| &it.groups);
+        let (links, copied, stored) = (&self.links, &mut self.positions, &stream.stored);
+        let groups = stored.mirrored.iter().flat_map(|it| &it.options).flat_map(|it| &it.groups);
         let is_chosen = |it: &Positions| {
             groups.clone().next().is_none() || groups.clone().any(|pattern| matches_name(pattern, group_name(it)))
         };
+        let own = BTreeMap::from_iter(own.into_iter().map(|it| ((it.kind, &it.name), it)));
         for theirs in copied.theirs.iter().filter(|it| it.stream == source && is_chosen(it)) {
-            let (label, is_queue) = (label(theirs), theirs.kind == PositionKind::Queue);
-            if stream.stored.own_groups.contains(&label) {
+            let (own, is_queue) = (own.get(&(theirs.kind, &theirs.name)).copied(), theirs.kind == PositionKind::Queue);
+            let works_apart = stored.was_source && stored.own_groups.contains(&label(theirs));
+            let Some(terms) = terms(theirs, own, stored.was_source).filter(|_| !works_apart) else { continue };
+            if own.is_some_and(|it| it.has_members) {
+                copied.busy.insert((stream.name().to_owned(), label(theirs)));
                 continue;
             }
-            let wanted = capped_here(links, stream, theirs, logs).await;
-            copied.is_settled &= wanted == theirs.offsets;
-            if is_queue && (!takes_queues || wanted.len() < theirs.offsets.len()) {
+            let offsets = capped_here(links, stream, theirs, logs).await;
+            copied.is_settled &= offsets == theirs.offsets;
+            if is_queue && (!takes_queues || offsets.len() < theirs.offsets.len()) {
                 copied.is_settled = false;
-                continue;
-            }
-            let own = own.iter().copied().find(|it| (it.kind, &it.name) == (theirs.kind, &theirs.name));
-            let has_other_settings = own.is_some_and(|it| it.queue.settings != theirs.queue.settings);
-            match step(wanted.clone(), own, Some(left.get(&label).unwrap_or(&none)), stream.stored.was_source) {
-                Step::Store(offsets) if offsets.is_empty() && !has_other_settings => {}
-                Step::Store(offsets) => {
-                    let offsets = if is_queue { wanted } else { offsets };
-                    let positions =
-                        Positions { offsets: offsets.clone(), stream: stream.name().to_owned(), ..theirs.clone() };
-                    links.here().store_positions(&stream.agreed, positions).await?;
-                    left.entry(label).or_default().extend(offsets);
-                    copied.queues_at = if is_queue { Some(Instant::now()) } else { copied.queues_at };
-                }
-                Step::Leave => {
-                    copied.is_settled = false;
-                    copied.busy.insert((stream.name().to_owned(), label));
-                }
-                Step::LeaveForGood => {}
+            } else if let Some(changed) = changed(Positions { offsets, ..theirs.clone() }, own) {
+                links.here().store_positions(&stream.agreed, &changed, terms).await?;
+                copied.queues_at = if is_queue { Some(Instant::now()) } else { copied.queues_at };
             }
         }
         Ok(())

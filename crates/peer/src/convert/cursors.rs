@@ -2,6 +2,7 @@
 //! to the server that does.
 
 use liftbridge_auth::Owner;
+use liftbridge_broker::PositionCopy;
 use liftbridge_broker::{
     CursorError, CursorName, FetchCursor, FoundCursor, GroupReader, InTransaction, LogIndex, MetadataUnavailable,
     PublishError, QueuedOutcome, SetCursor,
@@ -24,7 +25,7 @@ const ANSWER: Malformed = Malformed { field: "answer" };
 
 /// The wire form of a request to set a cursor. `known` is the id of the stream that has the name now.
 pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::ForwardedSetCursor {
-    let SetCursor { name, position, stream, reset, member, connection_id: _, owner, transaction } = set;
+    let SetCursor { name, position, stream, reset, member, connection_id: _, owner, transaction, copy } = set;
     let request = api::SetCursorRequest {
         stream: name.stream,
         partition: name.partition,
@@ -41,7 +42,12 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
         }),
     };
     let owner = owner.as_ref().map_or("", Owner::as_str).to_owned();
-    v1::ForwardedSetCursor { request: Some(request), known_stream_id: known.map_or(0, StreamId::get), owner }
+    v1::ForwardedSetCursor {
+        request: Some(request),
+        known_stream_id: known.map_or(0, StreamId::get),
+        owner,
+        copy_replaces_own: copy.map(|it| it.replaces_own),
+    }
 }
 
 /// Reads a request to set a cursor.
@@ -59,6 +65,7 @@ pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Opt
         connection_id: None,
         owner: Owner::parse(&wire.owner),
         transaction: producer.map(|producer| InTransaction { producer, first_offset }),
+        copy: wire.copy_replaces_own.map(|replaces_own| PositionCopy { replaces_own }),
     };
     Ok((set, stream_id(wire.known_stream_id)))
 }
@@ -259,7 +266,17 @@ mod tests {
             let owner = reset.then(|| Owner::user("ada"));
             let producer = transactions::producer(reset.then_some(v1::TransactionalProducer { id: 9, epoch: 2 })).ok();
             let transaction = producer.map(|producer| InTransaction { producer, first_offset: Some(Offset::new(4)) });
-            let set = SetCursor { name, position: -2, stream: id, reset, member, connection_id, owner, transaction };
+            let set = SetCursor {
+                name,
+                position: -2,
+                stream: id,
+                reset,
+                member,
+                connection_id,
+                owner,
+                transaction,
+                copy: reset.then_some(PositionCopy { replaces_own: true }),
+            };
             let arrived = set_cursor(wire_set_cursor(set.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (set, id)));
             let arrived = fetch_cursor(wire_fetch_cursor(fetch.clone(), id)).unwrap();

@@ -1,6 +1,7 @@
 //! Converts the streams of groups, and changes of the offsets of Kafka's groups.
 
 use liftbridge_auth::Owner;
+use liftbridge_broker::PositionCopy;
 use liftbridge_broker::{GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::kafka_offset_changes_answer::Outcome;
@@ -17,7 +18,7 @@ pub(crate) fn group_streams(wire: v1::GroupStreamsAnswer) -> Vec<GroupStream> {
 }
 
 pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffsetChanges {
-    let KafkaOffsetChanges { groups_partition, is_restored, changes, owner } = changes;
+    let KafkaOffsetChanges { groups_partition, is_restored, copy, changes, owner } = changes;
     let change = |KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| v1::KafkaOffsetChange {
         group,
         stream,
@@ -29,13 +30,14 @@ pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffse
     v1::KafkaOffsetChanges {
         groups_partition,
         restored: is_restored,
+        copy_replaces_own: copy.map(|it| it.replaces_own),
         changes: changes.into_iter().map(change).collect(),
         owner: owner.as_ref().map_or("", Owner::as_str).to_owned(),
     }
 }
 
 pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges {
-    let v1::KafkaOffsetChanges { groups_partition, restored, changes, owner } = wire;
+    let v1::KafkaOffsetChanges { groups_partition, restored, copy_replaces_own, changes, owner } = wire;
     let change = |v1::KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| KafkaOffsetChange {
         group,
         stream,
@@ -45,7 +47,8 @@ pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges
         metadata,
     };
     let (changes, owner) = (changes.into_iter().map(change).collect(), Owner::parse(&owner));
-    KafkaOffsetChanges { groups_partition, is_restored: restored, changes, owner }
+    let copy = copy_replaces_own.map(|replaces_own| PositionCopy { replaces_own });
+    KafkaOffsetChanges { groups_partition, is_restored: restored, copy, changes, owner }
 }
 
 pub(crate) fn wire_offsets_changed(changed: Result<(), KafkaGroupsError>) -> v1::KafkaOffsetChangesAnswer {

@@ -88,6 +88,7 @@ async fn a_cursor_is_asked_for_at_another_server() {
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     let refused = a.ask(ForKeeper { request: set, known, patience }).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");

@@ -155,8 +155,13 @@ async fn store_for_kafka(broker: &Broker, offsets: Vec<KafkaOffsetChange>) -> Re
     }
     for (groups_partition, offsets) in by_partition {
         for some in offsets.chunks(STORED_TOGETHER) {
-            let changes =
-                KafkaOffsetChanges { groups_partition, is_restored: true, changes: some.to_vec(), owner: None };
+            let changes = KafkaOffsetChanges {
+                groups_partition,
+                is_restored: true,
+                copy: None,
+                changes: some.to_vec(),
+                owner: None,
+            };
             match broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await {
                 // Such a coordinator finds the records when it reads its log again.
                 Err(KafkaGroupsError::OldCoordinator) => {

@@ -30,6 +30,7 @@ pub(super) async fn set(broker: &Broker, cursor: &str, partition: i32, position:
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         }))
         .await
 }
@@ -48,6 +49,7 @@ async fn reset(broker: &Broker, position: i64) -> Result<(), CursorError> {
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         }))
         .await
 }
@@ -194,6 +196,7 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
             connection_id,
             owner: None,
             transaction: None,
+            copy: None,
         };
         broker.cursors().set_cursor(Authorized::internal(set)).await
     };
@@ -217,6 +220,7 @@ async fn a_member_that_wakes_up_while_another_one_replays_does_not_skip_the_rest
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     let asks_here = broker.cursors().set_cursor_for_another(passed_on, None).await;
     assert!(matches!(asks_here, Err(CursorError::NotLeader { .. })), "its connection is not known: {asks_here:?}");
@@ -294,6 +298,7 @@ async fn a_late_commit_does_not_count_in_the_next_stream_of_that_name() {
                 connection_id: None,
                 owner: None,
                 transaction: None,
+                copy: None,
             }))
             .await
             .unwrap();

@@ -65,6 +65,7 @@ fn commit(
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
     keeper.set(&set, None, Some(&extent), &around(Some(members)))?;
@@ -88,6 +89,7 @@ fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         };
         keeper.set(&set, None, None, &around).unwrap();
     }
@@ -126,6 +128,7 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     assert_eq!(keeper.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
     assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
@@ -148,6 +151,7 @@ fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one()
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         };
         keeper.set(&set, None, None, &anew).unwrap();
         store(&mut keeper)
@@ -168,6 +172,7 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     let transaction = Transaction { producer: Default::default(), serial: 2 };
     let marker = |serial, outcome| Marker { producer: transaction.producer, serial, outcome };
@@ -209,6 +214,7 @@ fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed()
             connection_id: None,
             owner: None,
             transaction,
+            copy: None,
         };
         keeper.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &around)
     };
@@ -229,9 +235,26 @@ fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
         connection_id: None,
         owner: None,
         transaction: Some(InTransaction { producer, first_offset: None }),
+        copy: None,
     };
     let deleted = Circumstances { stream: None, ..around(Some(&members)) };
     let refused =
         Cursors::new(PartitionId::default()).set(&set, Some(Transaction { producer, serial: 1 }), None, &deleted);
     assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
+}
+
+#[test]
+fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
+    let (mut keeper, name) = (Cursors::new(PartitionId::default()), CursorName { cursor: "c".to_owned(), ..name() });
+    let [careful, replacing] = [false, true].map(|replaces_own| Some(crate::PositionCopy { replaces_own }));
+    for (copy, position, kept) in
+        [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]
+    {
+        let (stream, reset, member, connection_id, owner, transaction) = Default::default();
+        let set =
+            SetCursor { name: name.clone(), position, stream, reset, member, connection_id, owner, transaction, copy };
+        keeper.set(&set, None, None, &around(None)).unwrap();
+        store(&mut keeper);
+        assert_eq!(keeper.find(&name, None, &around(None)), Ok(kept));
+    }
 }

@@ -88,7 +88,7 @@ fn a_user_beyond_its_share_commits_its_offsets_and_gets_room_by_a_deletion() {
     assert_eq!(groups.commit_many("ada", GROUP, 1000, 64), count);
     assert_eq!(groups.commit_many("ada", GROUP, 1000, 4096), 0, "longer metadata needs room");
     let moved = vec![offset_change("new", Some(1))];
-    let refusal = groups.move_offsets(moved, Some(&Owner::user("ada")), |_, _| true);
+    let refusal = groups.move_offsets(moved, Some(&Owner::user("ada")), None, |_, _| true);
     assert_eq!(refusal, Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE));
     groups.delete(GROUP).unwrap();
     assert_eq!((groups.held_by("ada"), groups.commit_many("ada", GROUP, 100, 0)), (0, 100));

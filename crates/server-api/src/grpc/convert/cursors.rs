@@ -27,6 +27,7 @@ pub(crate) fn set_cursor(
         connection_id,
         owner: None,
         transaction,
+        copy: None,
     })
 }
 

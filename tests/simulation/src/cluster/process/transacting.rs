@@ -44,6 +44,7 @@ impl Client {
                     connection_id: None,
                     owner: None,
                     transaction: Some(InTransaction { producer, first_offset: None }),
+                    copy: None,
                 };
                 Ok(self.broker.cursors().set_cursor(self.admit(set)).await.map_or(Acted::Failed, |()| Acted::Stored))
             }

@@ -86,6 +86,7 @@ async fn set(client: &Client, keeper: Keeper, target: &Target, position: i64) ->
         connection_id: None,
         owner: None,
         transaction: None,
+        copy: None,
     };
     client.broker.cursors().set_cursor(client.admit(set)).await.ok()
 }

@@ -132,6 +132,7 @@ impl World {
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         };
         let what = What::Commit { stream, next, commit: Commit { consumer: consumer.id.clone(), since, epoch } };
         let question = Question { group: consumer.group.clone(), partition: key.1, what };
@@ -169,6 +170,7 @@ impl World {
             connection_id: None,
             owner: None,
             transaction: None,
+            copy: None,
         };
         // Until there is an answer, the position of the group is not known.
         let question = Question { group, partition, what: What::Move { stream: id, next } };

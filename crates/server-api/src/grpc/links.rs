@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::admission::{Call, ask};
-use super::service::{ApiService, unary};
+use super::service::{ApiService, calls};
 use super::status;
 
 pub(super) const COPY_PATH: &str = "/liftbridge.v1.Links/Copy";
@@ -21,25 +21,8 @@ const WAITING_PIECES_MAX: usize = 8;
 
 type Pieces = ReceiverStream<Result<v1::CopyPiece, Status>>;
 
-/// Declares the calls that have one request and one answer.
-macro_rules! calls {
-    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl Links for ApiService {
-            type CopyStream = Pieces;
-
-            async fn copy(&self, request: Request<Streaming<v1::CopyRequest>>) -> Result<Response<Pieces>, Status> {
-                unary!(self.on_copy(request) as "Copy")
-            }
-
-            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                unary!(self.$handler(request) as $rpc)
-            })*
-        }
-    };
-}
-
 calls! {
+    impl Links with "Copy" copy on_copy(CopyRequest) -> CopyStream = Pieces;
     "ChangeLink" change_link on_change_link(ChangeLinkRequest) -> ChangeLinkResponse;
     "LinkStatus" link_status on_link_status(LinkStatusRequest) -> LinkStatusResponse;
     "LinkRules" link_rules on_link_rules(LinkRulesRequest) -> LinkRulesResponse;

@@ -17,7 +17,7 @@ use liftbridge_types::{Offset, QueueStart};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::admission::Call;
-use super::service::{ApiService, unary};
+use super::service::{ApiService, calls};
 use super::status;
 
 pub(super) const WORK_PATH: &str = "/liftbridge.v1.Queues/Work";
@@ -26,25 +26,8 @@ pub(super) const QUEUES_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The most queues in one answer.
 const LISTED_MAX: usize = 100;
 
-/// Declares the calls that have one request and one answer.
-macro_rules! calls {
-    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl Queues for ApiService {
-            type WorkStream = work::Responses;
-
-            async fn work(&self, request: Request<Streaming<v1::WorkRequest>>) -> Result<Response<work::Responses>, Status> {
-                unary!(self.on_work(request) as "Work")
-            }
-
-            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                unary!(self.$handler(request) as $rpc)
-            })*
-        }
-    };
-}
-
 calls! {
+    impl Queues with "Work" work on_work(WorkRequest) -> WorkStream = work::Responses;
     "Take" take on_take(TakeRequest) -> TakeResponse;
     "Settle" settle on_settle(SettleRequest) -> SettleResponse;
     "PutQueue" put_queue on_put_queue(PutQueueRequest) -> QueueDefinition;

@@ -14,24 +14,14 @@ use liftbridge_types::{
 use tonic::{Request, Response, Status};
 
 use super::admission::Call;
-use super::service::{ApiService, unary};
+use super::service::{ApiService, calls};
 use super::{convert, status};
 
 /// The most bytes of a request. A schema that is too large gets the registry's refusal up to here.
 pub(super) const SCHEMAS_REQUEST_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
 
-macro_rules! calls {
-    ($($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl Schemas for ApiService {
-            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                unary!(self.$handler(request) as $rpc)
-            })*
-        }
-    };
-}
-
 calls! {
+    impl Schemas;
     "RegisterSchema" register_schema on_register_schema(RegisterSchemaRequest) -> RegisteredVersion;
     "CheckSchema" check_schema on_check_schema(RegisterSchemaRequest) -> CheckSchemaResponse;
     "GetSchema" get_schema on_get_schema(GetSchemaRequest) -> RegisteredSchema;

@@ -60,7 +60,31 @@ macro_rules! unary {
     }};
 }
 
-pub(super) use unary;
+/// Implements a service. Each line is a call with one request and one answer. A call with two streams comes first.
+macro_rules! calls {
+    (
+        impl $service:ident
+        $(with $streaming_rpc:literal $streaming:ident $streamer:ident($item:ident) -> $stream:ident = $responses:ty)?;
+        $($rpc:literal $name:ident $handler:ident($request:ident) -> $response:ident;)*
+    ) => {
+        #[tonic::async_trait]
+        impl $service for ApiService {
+            $(
+                type $stream = $responses;
+
+                async fn $streaming(&self, it: Request<Streaming<v1::$item>>) -> Result<Response<$responses>, Status> {
+                    $crate::grpc::service::unary!(self.$streamer(it) as $streaming_rpc)
+                }
+            )?
+
+            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                $crate::grpc::service::unary!(self.$handler(request) as $rpc)
+            })*
+        }
+    };
+}
+
+pub(super) use {calls, unary};
 
 /// An answer that tells the client how long its quota has delayed the message.
 pub(super) fn with_delay<T>(response: Response<(T, Duration)>) -> Response<T> {

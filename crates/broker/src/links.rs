@@ -13,7 +13,7 @@ use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Par
 use liftbridge_schemas::Change;
 use liftbridge_types::{
     AckPolicy, BrokerId, LinkedStream, Message, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
-    StreamSettings, Timestamp,
+    StreamSettings, Timestamp, TopicConfigs,
 };
 
 pub use liftbridge_groups::PositionCopy;
@@ -102,9 +102,11 @@ impl LinkCalls<'_> {
         outcome
     }
 
-    /// Changes settings so that only a link writes to their stream, or so that publishers do again.
-    pub fn set_mirror(self, settings: &mut SettingOverrides, is_mirror: bool) {
-        set_inflow(&mut settings.topic_configs, is_mirror.then_some(Inflow::Link));
+    /// Changes settings so that only a link writes to their stream, or so that publishers do again. A publisher who is
+    /// refused is told the `source`.
+    pub fn set_mirror(self, settings: &mut SettingOverrides, source: Option<&str>) {
+        set_inflow(&mut settings.topic_configs, source.map(|_| Inflow::Link));
+        source.inspect(|it| settings.topic_configs.set(TopicConfigs::INFLOW, &format!("{} {it}", Inflow::Link)));
     }
 
     /// A partition that is led here.
@@ -212,7 +214,10 @@ impl Node {
     /// What operators should know about links. It names no stream, because they may not see all.
     pub(crate) fn link_trouble(&self) -> Option<String> {
         let degraded = self.linked_streams().into_iter().filter(|it| it.is_degraded);
-        let states = BTreeSet::from_iter(degraded.map(|it| format!("`{}` is {}", it.link, it.state)));
+        let states = BTreeSet::from_iter(degraded.map(|it| match it.link.as_str() {
+            "" => "a stream has no link to its source".to_owned(),
+            link => format!("`{link}` is {}", it.state),
+        }));
         (!states.is_empty()).then(|| {
             format!(
                 "links need attention, see `links status`: {}",

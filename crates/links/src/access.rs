@@ -23,7 +23,7 @@ impl Links {
         streams.retain(|own| own.sources_in(&link.stored.cluster_id).any(|it| it.stream == own.name()));
         let request =
             PositionsRequest { streams: streams.iter().map(|it| it.name().to_owned()).collect(), known_digest: None };
-        let positions = remote.ask(|mut it| async move { it.positions(request).await }).await?.groups;
+        let positions = remote.ask(|it| it.positions(request)).await?.groups;
         let groups = BTreeSet::from_iter(
             positions.into_iter().filter_map(positions_from_wire).map(|it| group_name(&it).to_owned()),
         );

@@ -8,9 +8,12 @@ use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus};
 use liftbridge_types::{Offset, StreamId, Timestamp};
 use parking_lot::Mutex;
 
+use crate::call::Life;
 use crate::trouble::{State, Trouble, waiting};
 
 const RATE_SPAN: Duration = Duration::from_secs(2);
+/// A source sends a sign of life each 10 seconds.
+const SILENCE_SHOWN: Duration = Duration::from_secs(15);
 const DAY: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub(crate) struct FeedKey {
 pub(crate) struct Gauge {
     trouble: Option<Trouble>,
     since: Timestamp,
+    /// The call that brings its pieces.
+    call: Option<Arc<Life>>,
     pub(crate) source_end: Offset,
     next: Offset,
     /// The time of the last copied message while there are more, or that of the last contact.
@@ -70,6 +75,7 @@ impl Gauge {
         Self {
             trouble: Some(waiting("the copy is about to begin")),
             since: now,
+            call: None,
             source_end: Offset::ZERO,
             next: Offset::ZERO,
             behind_since: Some(now),
@@ -87,6 +93,16 @@ impl Gauge {
     pub(crate) fn next_turn(&mut self) -> usize {
         self.turn += 1;
         self.turn - 1
+    }
+
+    /// The source has agreed to go on. Its first piece says how much is missing, also if the copy stops there.
+    pub(crate) fn on_opened(&mut self, first: &CopyPiece, call: &Arc<Life>) {
+        (self.next, self.source_end) = (Offset::new(first.start), Offset::new(first.end));
+        self.call = Some(Arc::clone(call));
+    }
+
+    fn silence(&self) -> Duration {
+        self.call.as_ref().map(|call| call.silence()).filter(|silence| *silence > SILENCE_SHOWN).unwrap_or_default()
     }
 
     /// `time` is that of the piece's last message.
@@ -108,21 +124,25 @@ impl Gauge {
         if before != Some(state) {
             self.since = now;
         }
-        self.behind_since.get_or_insert(now);
+        let silence = self.silence();
+        self.behind_since.get_or_insert(now.minus(silence));
+        self.call = None;
         let has_stopped = before.is_none() && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
         (has_stopped && self.next < self.source_end).then_some(self.source_end)
     }
 
     fn measure_lag(&mut self, now: Timestamp) -> u64 {
-        let lag = self.behind_since.map_or(0, |since| u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX));
+        let lag = self.behind_since.map(|since| now.since(since)).unwrap_or_default().max(self.silence());
+        let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
         let worst = &mut self.worst_lag_ms.at(now, DAY)[1];
         *worst = lag.max(*worst);
         lag
     }
 
     pub(crate) fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
-        let Trouble { state, detail } = self.trouble.clone().unwrap_or_else(|| State::Copying.because(""));
+        let silent = (!self.silence().is_zero()).then(|| waiting("the source is silent"));
+        let Trouble { state, detail } = self.trouble.clone().or(silent).unwrap_or_else(|| State::Copying.because(""));
         LinkedStreamStatus {
             state: state.name().to_owned(),
             detail,

@@ -6,8 +6,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt, TryStreamExt};
 use liftbridge_commitlog::{BATCH_BYTES_MAX, Batch};
 use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyWant};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -36,8 +38,22 @@ enum Order {
 #[derive(Debug)]
 pub(crate) struct Call {
     orders: UnboundedSender<Order>,
-    failure: Arc<OnceLock<Trouble>>,
+    life: Arc<Life>,
     last_slot: AtomicU64,
+}
+
+/// How a call is doing.
+#[derive(Debug)]
+pub(crate) struct Life {
+    heard_at: Mutex<Instant>,
+    failure: OnceLock<Trouble>,
+}
+
+impl Life {
+    /// The time since the source has sent anything.
+    pub(crate) fn silence(&self) -> Duration {
+        self.heard_at.lock().elapsed()
+    }
 }
 
 /// One partition in a call. Dropping it stops that partition.
@@ -45,7 +61,7 @@ pub(crate) struct Call {
 pub(crate) struct Slot {
     number: u64,
     orders: UnboundedSender<Order>,
-    failure: Arc<OnceLock<Trouble>>,
+    pub(crate) life: Arc<Life>,
     deliveries: UnboundedReceiver<Delivery>,
 }
 
@@ -58,35 +74,37 @@ pub(crate) struct Delivery {
 
 impl Call {
     pub(crate) fn begin(remote: &Arc<Remote>, address: &str, compresses: bool) -> Self {
-        let ((orders, ordered), failure) = (unbounded_channel(), Arc::new(OnceLock::new()));
+        let (orders, ordered) = unbounded_channel();
+        let life = Arc::new(Life { heard_at: Mutex::new(Instant::now()), failure: OnceLock::new() });
         let (credit, slots, parts) = Default::default();
         let mut receiver = Receiver {
             remote: Arc::clone(remote),
             orders: orders.clone(),
             ordered,
+            life: Arc::clone(&life),
             began: Instant::now(),
             credit,
             slots,
             parts,
         };
-        let (address, told) = (address.to_owned(), Arc::clone(&failure));
+        let address = address.to_owned();
         tokio::spawn(async move {
             receiver.remote.count_call(true);
-            let _ = told
-                .set(receiver.run(&address, compresses).await.err().unwrap_or_else(|| waiting("the call was idle")));
+            let outcome = receiver.run(&address, compresses).await;
+            let _ = receiver.life.failure.set(outcome.err().unwrap_or_else(|| waiting("the call was idle")));
             receiver.remote.count_call(false);
         });
-        Self { orders, failure, last_slot: AtomicU64::new(0) }
+        Self { orders, life, last_slot: AtomicU64::new(0) }
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.failure.get().is_some()
+        self.life.failure.get().is_some()
     }
 
     pub(crate) fn want(&self, want: CopyWant) -> Slot {
         let (number, (sender, deliveries)) = (self.last_slot.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
         let _ = self.orders.send(Order::Want(CopyWant { slot: number, ..want }, sender));
-        Slot { number, orders: self.orders.clone(), failure: Arc::clone(&self.failure), deliveries }
+        Slot { number, orders: self.orders.clone(), life: Arc::clone(&self.life), deliveries }
     }
 }
 
@@ -94,7 +112,7 @@ impl Slot {
     /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Delivery, Trouble> {
         let delivery = self.deliveries.recv().await;
-        delivery.ok_or_else(|| self.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
+        delivery.ok_or_else(|| self.life.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
     }
 
     pub(crate) fn at_hand(&mut self) -> Option<Delivery> {
@@ -147,6 +165,7 @@ struct Receiver {
     remote: Arc<Remote>,
     orders: UnboundedSender<Order>,
     ordered: UnboundedReceiver<Order>,
+    life: Arc<Life>,
     began: Instant,
     credit: Credit,
     slots: HashMap<u64, UnboundedSender<Delivery>>,
@@ -163,25 +182,25 @@ impl Receiver {
             compresses,
             ..CopyRequest::default()
         });
-        let (mut client, silent) = (self.remote.dial(address)?, || waiting("the source has been silent for a minute"));
-        let opening = timeout(SILENCE_MAX, client.copy(UnboundedReceiverStream::new(sent)));
-        let mut pieces = opening.await.map_err(|_| silent())??.into_inner();
+        let (server, silent) = (self.remote.dial(address)?, || waiting("the source has been silent for a minute"));
+        let opening = timeout(SILENCE_MAX, server.copy(UnboundedReceiverStream::new(sent).boxed()));
+        let mut pieces = opening.await.map_err(|_| silent())??;
         let mut ticks = interval(if self.remote.share().bytes_per_second > 0 { RATE_TICK } else { TICK });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut heard_at, mut needed_at, mut orders) = (Instant::now(), Instant::now(), Vec::new());
+        let (mut needed_at, mut orders) = (Instant::now(), Vec::new());
         loop {
             let mut request = CopyRequest::default();
             tokio::select! {
-                piece = pieces.message() => {
+                piece = pieces.try_next() => {
                     self.on_piece(piece?.ok_or_else(|| waiting("the source has ended the call"))?)?;
-                    heard_at = Instant::now();
+                    *self.life.heard_at.lock() = Instant::now();
                 }
                 _ = self.ordered.recv_many(&mut orders, ORDERS_AT_ONCE) => {
                     orders.drain(..).for_each(|order| self.on_order(order, &mut request));
                     needed_at = Instant::now();
                 }
                 _ = ticks.tick() => {
-                    if heard_at.elapsed() > SILENCE_MAX {
+                    if self.life.silence() > SILENCE_MAX {
                         return Err(silent());
                     }
                     if self.slots.is_empty() && needed_at.elapsed() > SILENCE_MAX {

@@ -1,6 +1,7 @@
 //! One partition's copy of one partition in another cluster. It runs on the leader. Its position follows from the log,
 //! so an attempt may end anywhere.
 
+mod last_merged;
 mod merging;
 mod mirroring;
 mod rivals;
@@ -160,7 +161,10 @@ impl Feed {
             let mut slot = remote.want(&address, want.clone());
             let mut first = slot.next().await?;
             match first.piece.stop.take() {
-                None => return Ok((slot, first)),
+                None => {
+                    self.gauge.lock().on_opened(&first.piece, &slot.life);
+                    return Ok((slot, first));
+                }
                 Some(stop) if stop.leader.is_empty() => return Err(stop),
                 Some(stop) => address = remote.route(&stop.leader, stop.leader_address),
             }

@@ -7,7 +7,7 @@
 //! | `stored` | links and linked streams in the metadata |
 //! | `own_log` | reads of a partition that is led here |
 //! | `source` | what a server answers to the links of other clusters |
-//! | `remote`, `call` | the way to another cluster, and the call that carries the batches |
+//! | [`port`], `remote`, `call` | the way to another cluster, and the call that carries the batches |
 //! | `feed` | one partition's copy of one other partition, on its leader |
 //! | `steward` | the controller's part: new streams, settings, positions, switches and takeovers |
 //! | `running` | starts and ends feeds and stewards as the metadata changes |
@@ -21,6 +21,7 @@ mod commands;
 mod failover;
 mod feed;
 mod own_log;
+pub mod port;
 mod remote;
 mod rules;
 mod running;
@@ -64,6 +65,7 @@ impl Default for LinksConfig {
 pub struct Links {
     broker: Broker,
     config: LinksConfig,
+    dialer: Option<Arc<dyn port::Dialer>>,
     remotes: Mutex<BTreeMap<String, Arc<remote::Remote>>>,
     board: Mutex<board::Board>,
     /// The calls that share [`LinksConfig::bytes_max`].
@@ -74,11 +76,11 @@ pub struct Links {
 }
 
 impl Links {
-    /// Links that answer, but copy nothing until they [run](Self::run).
-    pub fn new(broker: Broker, config: LinksConfig) -> Arc<Self> {
+    /// Links that answer, but copy nothing until they [run](Self::run). Without a `dialer` they use gRPC.
+    pub fn new(broker: Broker, config: LinksConfig, dialer: Option<Arc<dyn port::Dialer>>) -> Arc<Self> {
         let (remotes, board, call_count, index_count) = Default::default();
         let unpacked = Semaphore::new(UNPACKED_BYTES_MAX as usize);
-        let links = Arc::new(Self { broker, config, remotes, board, call_count, index_count, unpacked });
+        let links = Arc::new(Self { broker, config, dialer, remotes, board, call_count, index_count, unpacked });
         links.here().serve(Arc::downgrade(&links) as Weak<dyn LinkService>);
         links
     }

@@ -14,6 +14,9 @@ use crate::trouble::{Trouble, waiting};
 /// How long a read waits for a block before it looks whether the store is down.
 pub(crate) const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
 
+/// About the most bytes of one read.
+pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
+
 /// The archive reads ahead for each reader. These numbers are far from those of connections.
 pub(crate) fn new_reader() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1 << 63);

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use liftbridge_client::{Client, ClientBuilder, Credentials, LinksClient, Password, TlsOptions};
+use liftbridge_client::{Client, ClientBuilder, Credentials, Password, TlsOptions};
 use liftbridge_proto::v1::{CopyWant, DescribeSourceRequest, LinkAddress, SourceDescription};
 use liftbridge_types::{WrittenAddress, is_loopback};
 use parking_lot::Mutex;
-use tonic::{Response, Status};
 
 use crate::Links;
 use crate::call::{Call, Slot};
+use crate::port::{Answer, ByGrpc, Dialer, SourceServer};
 use crate::rules::credit::{Share, WINDOW_BYTES_MAX};
 use crate::stored::Link;
 use crate::trouble::{State, Trouble, waiting};
@@ -35,7 +35,8 @@ pub(crate) struct Remote {
     calls: Mutex<HashMap<String, Call>>,
     /// The server for questions. After a failure it is the next one.
     turn: AtomicUsize,
-    client: Mutex<Option<LinksClient>>,
+    client: Mutex<Option<Arc<dyn SourceServer>>>,
+    dialer: Option<Arc<dyn Dialer>>,
 }
 
 impl Links {
@@ -63,6 +64,7 @@ impl Links {
             calls,
             turn,
             client,
+            dialer: self.dialer.clone(),
         }
     }
 }
@@ -119,26 +121,26 @@ impl Remote {
         Ok(builder.credentials(credentials.ok_or_else(unusable)?))
     }
 
-    pub(crate) fn dial(&self, address: &str) -> Result<LinksClient, Trouble> {
-        let window = u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX);
-        self.builder(address)?.for_link(window).map_err(|error| State::Refused.because(error))
+    pub(crate) fn dial(&self, address: &str) -> Result<Arc<dyn SourceServer>, Trouble> {
+        if let Some(dialer) = &self.dialer {
+            return Ok(dialer.dial(address));
+        }
+        let client = self.builder(address)?.for_link(u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX));
+        Ok(Arc::new(ByGrpc(client.map_err(|error| State::Refused.because(error))?)))
     }
 
     /// Asks one server. After a failure, the next question goes to another one.
-    pub(crate) async fn ask<T, F>(&self, call: impl FnOnce(LinksClient) -> F) -> Result<T, Trouble>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
+    pub(crate) async fn ask<T>(&self, call: impl FnOnce(&dyn SourceServer) -> Answer<T>) -> Result<T, Trouble> {
         let known = self.client.lock().clone();
         let asking = async {
             let client = known.map_or_else(|| self.dial(&self.answering_server()), Ok)?;
-            let answer = tokio::time::timeout(PATIENCE, call(client.clone())).await;
+            let answer = tokio::time::timeout(PATIENCE, call(&*client)).await;
             Ok::<_, Trouble>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
         };
         let outcome = asking.await;
         self.turn.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
-        *self.client.lock() = outcome.as_ref().ok().map(|(client, _)| client.clone());
-        outcome.map(|(_, answer)| answer.into_inner())
+        *self.client.lock() = outcome.as_ref().ok().map(|(client, _)| Arc::clone(client));
+        outcome.map(|(_, answer)| answer)
     }
 
     /// Asks one server after the other, until one answers.
@@ -146,7 +148,7 @@ impl Remote {
         let mut failure = waiting("the link has no servers");
         for _ in &self.address.servers {
             let request = request.clone();
-            match self.ask(|mut it| async move { it.describe(request).await }).await {
+            match self.ask(|it| it.describe(request)).await {
                 Ok(found) if found.cluster_id == self.cluster_id || self.cluster_id.is_empty() => return Ok(found),
                 Ok(found) => return Err(another_cluster(&found.cluster_id)),
                 Err(trouble) if trouble.state == State::Waiting => failure = trouble,

@@ -148,9 +148,18 @@ impl Links {
 
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
     pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
-        self.here().set_mirror(&mut changes, stream.stored.mirrored.is_some());
+        self.set_mirror(&mut changes, &stream.stored);
         let entry = Some(entry_of(stream.version, &stream.stored));
         self.here().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
+    }
+
+    /// Lets the settings of a stream say whether it is a mirror, and of what.
+    pub(crate) fn set_mirror(&self, settings: &mut SettingOverrides, stream: &StoredStream) {
+        let named = |source: &StoredSource| {
+            let cluster = self.link_to(&source.cluster_id).map_or_else(|| source.cluster_id.clone(), |link| link.name);
+            format!("{cluster:.64}/{:.255}", source.stream)
+        };
+        self.here().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref());
     }
 
     /// Changes the present version of a stream, unless `change` leaves it as it is.

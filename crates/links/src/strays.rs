@@ -99,7 +99,7 @@ impl Links {
         let batches = batches.collect::<Result<Vec<_>, LinkError>>()?.concat().into();
         let request =
             ReturnStraysRequest { stream: source.stream.clone(), partition: partition.get(), id_prefix, batches };
-        self.remote(&link).ask(|mut it| async move { it.return_strays(request).await }).await?;
+        self.remote(&link).ask(|it| it.return_strays(request)).await?;
         Ok(())
     }
 

@@ -81,7 +81,7 @@ impl Server {
             Some(grpc) => grpc,
             None => {
                 let (gate, inspector) = (self.config.gate.clone(), Arc::clone(&self.config.inspector));
-                let links = Links::new(broker.clone(), self.config.links.clone());
+                let links = Links::new(broker.clone(), self.config.links.clone(), None);
                 self.lifetime
                     .tasks
                     .spawn(self.lifetime.stopping.clone().run_until_cancelled_owned(Arc::clone(&links).run()));

@@ -14,7 +14,7 @@ pub(crate) enum Inflow {
     Copy,
     /// An import sends it batches.
     Import,
-    /// It mirrors a stream of another cluster.
+    /// It mirrors a stream of another cluster. Its text goes on with a blank and the name of that.
     Link,
     /// It is a fixed state of another stream.
     Pinned,
@@ -30,7 +30,7 @@ impl Inflow {
         }
         [Self::Restore, Self::Copy, Self::Import, Self::Link, Self::Pinned]
             .into_iter()
-            .find(|inflow| inflow.to_string() == text)
+            .find(|inflow| text.split(' ').next() == Some(&inflow.to_string()))
     }
 
     pub(crate) fn is_mount(self) -> bool {
@@ -50,6 +50,11 @@ impl fmt::Display for Inflow {
             Self::Mount(archive, stream) => write!(f, "mount {} {}", archive.0, stream.get()),
         }
     }
+}
+
+/// The source of a mirror, for people.
+pub(super) fn source_of_mirror(configs: &TopicConfigs) -> Option<String> {
+    Some(configs.get::<String>(TopicConfigs::INFLOW)?.strip_prefix("link ")?.to_owned())
 }
 
 /// Whether the restore of the stream is under way, or was interrupted. The stream has never taken a publish, and may

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use liftbridge_partition::{Publish, PublishError, Writer};
 use liftbridge_types::{AckPolicy, PartitionId};
 
+use super::inflow::source_of_mirror;
 use crate::streams::{LocalPartition, LocalStream};
 
 /// The partition that a message goes to, with its stream.
@@ -21,7 +22,12 @@ impl Target {
         if self.partition.is_readonly() {
             return Err(PublishError::Readonly { partition: self.id });
         }
-        self.stream.policy.admits(writer, ack_policy, self.id)
+        self.stream.policy.admits(writer, ack_policy, self.id).map_err(|refusal| {
+            match (refusal, source_of_mirror(&self.stream.settings.topic_configs)) {
+                (PublishError::Readonly { partition }, Some(origin)) => PublishError::Mirrored { partition, origin },
+                (refusal, _) => refusal,
+            }
+        })
     }
 
     /// Whether a message is for this stream and partition.

@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
-use liftbridge_proto::v1::{CopyMark, CopyWant};
+use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
 use liftbridge_types::{
     Header, MESSAGE_ID_HEADER, Message, ORIGIN_HEADER, Offset, Origin, PartitionId, ProducerId, Timestamp,
 };
 use tokio::time::{Instant, sleep, timeout};
 
+use super::last_merged::Last;
 use super::rivals::Rivals;
 use super::{Feed, not_stored, unusable};
 use crate::call::Delivery;
-use crate::own_log::batch_at;
 use crate::rules::conflicts::{Conflicts, Rival, Version, producer_of};
-use crate::rules::marks::{checksum, mark_in};
+use crate::rules::marks::mark_in;
 use crate::trouble::{State, Trouble, shown_time, waiting};
 
 /// How far the source's clock may be ahead.
@@ -28,13 +28,6 @@ const PASSED_INTERVAL: Duration = Duration::from_mins(1);
 const COMMIT_PATIENCE: Duration = Duration::from_millis(20);
 /// The header of a reported loser that says where the winner comes from.
 const WINNER_HEADER: &str = "Liftbridge-Winner";
-
-/// The last message that a merge has stored.
-#[derive(Clone, Copy)]
-struct Last {
-    there: Offset,
-    here: Offset,
-}
 
 /// One attempt.
 struct Merge<'a> {
@@ -58,13 +51,17 @@ impl Feed {
             return Err(State::Refused.because(&source.obstacle));
         }
         let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
-        let last = last_merged(led, producer).await?;
+        let last = Last::of(led, producer).await?;
+        let notes = if last.is_none() { self.notes_after_restore(led, producer, notes).await? } else { notes };
         let (after, own) =
             (last.map(|it| it.there), producer_of(self.stream.stored.identity, self.assigned.partition.get(), 0));
         let stored_to = after.map_or(Offset::ZERO, Offset::next);
-        let (next, mark) = match (notes.passed_from..notes.passed_to).contains(&stored_to.get()) {
-            true => (Offset::new(notes.passed_to), notes.mark),
-            false => (stored_to, mark_of(led, last).await?),
+        let (next, mark) = match last {
+            _ if (notes.passed_from..notes.passed_to).contains(&stored_to.get()) => {
+                (Offset::new(notes.passed_to), notes.mark)
+            }
+            Some(last) => (stored_to, last.mark(led).await?),
+            None => (stored_to, None),
         };
         let want = CopyWant { mark, after_time: notes.after_time.filter(|_| next == Offset::ZERO), ..self.want(next) };
         let is_first_contact = want.from_start || want.after_time.is_some();
@@ -102,6 +99,22 @@ impl Feed {
         Err(trouble)
     }
 
+    /// A restored log may have messages of this merge. They count as passed, so the archive is searched only once.
+    async fn notes_after_restore(
+        &self,
+        led: &LedPartition,
+        producer: ProducerId,
+        notes: StoredFeed,
+    ) -> Result<StoredFeed, Trouble> {
+        let is_new = !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0;
+        let restored = self.stream.agreed.partition(self.assigned.partition).filter(|_| is_new);
+        let end = restored.map(|it| it.archive.local_start).unwrap_or_default();
+        let Some(last) = Last::before(led, producer, end).await? else { return Ok(notes) };
+        let mark = last.mark(led).await?;
+        self.note(|feed| (feed.has_begun, feed.passed_to, feed.mark) = (true, last.there.next().get(), mark)).await?;
+        Ok(self.notes())
+    }
+
     /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
     async fn begin_anew(&self, mark: Option<CopyMark>) -> Result<Infallible, Trouble> {
         let incarnation = self.notes().incarnation + 1;
@@ -113,25 +126,6 @@ impl Feed {
         .await?;
         Err(waiting("the merge begins anew"))
     }
-}
-
-async fn last_merged(led: &LedPartition, producer: ProducerId) -> Result<Option<Last>, Trouble> {
-    let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
-    Ok(run.and_then(|run| {
-        Some(Last { there: merged_offset(run.epoch.get(), run.last().get()), here: run.end().previous()? })
-    }))
-}
-
-/// The mark that the last merged message has in the source, if the message is still here.
-async fn mark_of(led: &LedPartition, last: Option<Last>) -> Result<Option<CopyMark>, Trouble> {
-    let Some(Last { there, here }) = last else { return Ok(None) };
-    let record = batch_at(led, here).await?.and_then(|batch| batch.records().flatten().find(|it| it.offset == here));
-    Ok(record.and_then(|record| {
-        let origin = Origin::parse(&record.headers.iter().rfind(|header| header.name == ORIGIN_HEADER)?.value)?;
-        // An expired message is merged without its value.
-        let checksum = (!record.value.is_empty()).then(|| checksum(&record));
-        Some(CopyMark { offset: there.get(), time: origin.time.as_nanos(), checksum })
-    }))
 }
 
 impl Merge<'_> {
@@ -159,7 +153,7 @@ impl Merge<'_> {
             let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
             while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
                 let _ = timeout(COMMIT_PATIENCE, self.led.changed()).await;
-                self.after = last_merged(self.led, self.producer).await?.map(|last| last.there);
+                self.after = Last::of(self.led, self.producer).await?.map(|last| last.there);
             }
             self.rivals.iter_mut().for_each(Rivals::end_round);
         }

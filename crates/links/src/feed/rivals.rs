@@ -8,13 +8,12 @@ use liftbridge_broker::LedPartition;
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId, Timestamp};
 
-use crate::own_log::{new_reader, read};
+use crate::own_log::{READ_BYTES_MAX, new_reader, read};
 use crate::rules::conflicts::{KeyIndex, Rival, Version};
 use crate::trouble::{Trouble, waiting};
 
 /// The memory of a server for the keys of all merges.
 const INDEX_BYTES_MAX: usize = 64 * 1024 * 1024;
-const READ_BYTES_MAX: usize = 1024 * 1024;
 /// Fewer offsets are read faster than a time is found.
 const OFFSETS_WORTH_A_SEARCH: u64 = 4096;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
@@ -15,11 +16,11 @@ use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{interval, timeout};
-use tonic::{Status, Streaming};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tonic::Status;
 
 use crate::Links;
-use crate::own_log::{ARCHIVE_PATIENCE, mark_at, new_reader};
+use crate::own_log::{ARCHIVE_PATIENCE, READ_BYTES_MAX, mark_at, new_reader};
 use crate::remote::another_cluster;
 use crate::rules::marks;
 use crate::stored::{Notes, Stream, span};
@@ -28,7 +29,6 @@ use crate::trouble::{State, Trouble, waiting};
 const SIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
 const PART_BYTES_MAX: usize = 64 * 1024;
-const READ_BYTES_MAX: usize = 1024 * 1024;
 const SLOTS_MAX: usize = 100_000;
 const ZSTD_LEVEL: i32 = 1;
 
@@ -57,19 +57,20 @@ impl Links {
     pub async fn copy(
         self: Arc<Self>,
         caller: Caller,
-        mut requests: Streaming<CopyRequest>,
+        mut requests: impl futures_util::Stream<Item = Result<CopyRequest, Status>> + Unpin,
         answers: Answers,
     ) -> Result<(), Status> {
-        let Some(CopyRequest { cluster_id, compresses, .. }) = requests.message().await? else { return Ok(()) };
+        let Some(CopyRequest { cluster_id, compresses, .. }) = requests.try_next().await? else { return Ok(()) };
         if cluster_id != self.broker.cluster_id() {
             return Err(Status::failed_precondition(another_cluster(&self.broker.cluster_id()).detail));
         }
         let turn = Mutex::new(Turn { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
         let sender = Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), turn });
         let (mut tasks, mut slots, mut signs) = (JoinSet::new(), HashMap::new(), interval(SIGN_INTERVAL));
+        signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                request = requests.message() => {
+                request = requests.try_next() => {
                     let Some(CopyRequest { credit, wants, stops, .. }) = request? else { return Ok(()) };
                     sender.credit.send_if_modified(|known| std::mem::replace(known, credit.max(*known)) < credit);
                     if tasks.len() + wants.len() > SLOTS_MAX {

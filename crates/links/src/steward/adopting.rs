@@ -62,9 +62,10 @@ impl Links {
     pub(crate) async fn create_mirror(&self, name: &str, chosen: Chosen<'_>) -> Result<(), LinkError> {
         let mut stream = self.new_stream(name, chosen)?;
         stream.at = Timestamp::from_nanos(chosen.stream.identity);
-        self.here().set_mirror(&mut stream.overrides, true);
+
         let (identity, generation) = (chosen.stream.identity, chosen.stream.generation);
         let stored = StoredStream { identity, generation, mirrored: Some(chosen.source()), ..StoredStream::default() };
+        self.set_mirror(&mut stream.overrides, &stored);
         self.here().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
     }
 

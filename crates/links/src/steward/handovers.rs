@@ -1,7 +1,10 @@
 //! The controller's steps of a switch and of a takeover. At most one cluster is writable during a switch: the source is
 //! demoted before this cluster opens, and this cluster has given up for good before the source opens again.
 
-use liftbridge_broker::LinkError;
+use std::collections::BTreeMap;
+
+use liftbridge_broker::{LinkError, PositionCopy, PositionKind};
+use liftbridge_commitlog::kafka_offset;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_types::SettingOverrides;
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -27,6 +30,8 @@ impl Links {
     pub(crate) async fn finish_takeovers(&self) {
         for mut stream in self.linked_streams() {
             if matches!(stream.stored.handover, Some(Handover::TakesOver(_))) && self.is_ready(&stream) {
+                // Without it, a group only shows the gap as lag until its next commit.
+                let _ = self.move_groups_to_gaps(&stream).await;
                 roles::open(&mut stream.stored);
                 stream.stored.skips_ids = stream.name() == SCHEMAS.name;
             } else if stream.stored.skips_ids && self.here().skip_schema_ids().await.is_ok() {
@@ -36,6 +41,23 @@ impl Links {
             }
             let _ = self.put_stream(&stream, SettingOverrides::default()).await;
         }
+    }
+
+    /// A Kafka group that has read all messages may stand before the markers of transactions. Only from the gap itself
+    /// is it told the offset behind it.
+    async fn move_groups_to_gaps(&self, stream: &Stream) -> Result<(), LinkError> {
+        let all = self.all_positions(&[stream.name().to_owned()].into()).await?;
+        let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
+        let empty_ends = self.here().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
+            Some((id.get(), kafka_offset(log.end)..kafka_offset(self.notes(stream, id).gaps.last()?.start)))
+        });
+        let empty_ends = BTreeMap::from_iter(empty_ends);
+        for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
+            let moved = |(id, offset)| Some((id, empty_ends.get(&id).filter(|empty| empty.contains(&offset))?.end));
+            group.offsets = group.offsets.into_iter().filter_map(moved).collect();
+            self.here().store_positions(&stream.agreed, &group, PositionCopy { replaces_own: false }).await?;
+        }
+        Ok(())
     }
 
     /// Changes a stream unless it has had another handover meanwhile.
@@ -88,7 +110,7 @@ impl Steward {
         };
         let Some(other) = other.filter(|it| it.cluster_id == self.link.stored.cluster_id) else { return Ok(()) };
         let request = roles::request(own, stream.name(), other, links.broker.cluster_id());
-        let answer = self.remote.ask(|mut it| async move { it.demote(request).await }).await;
+        let answer = self.remote.ask(|it| it.demote(request)).await;
         let mirrors_this =
             self.described(&other.stream).is_some_and(|it| it.source_cluster == links.broker.cluster_id());
         match (&own.handover, answer) {

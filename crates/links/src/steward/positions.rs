@@ -104,7 +104,7 @@ impl Steward {
             return Ok(());
         }
         let request = self.positions.request.clone();
-        let answer = self.remote.ask(|mut it| async move { it.positions(request).await }).await?;
+        let answer = self.remote.ask(|it| it.positions(request)).await?;
         let own = self.links.all_positions(&mirrors.iter().map(|(own, _)| own.name().to_owned()).collect()).await?;
         let copied = &mut self.positions;
         copied.is_settled &= std::mem::replace(&mut copied.own, own) == copied.own;

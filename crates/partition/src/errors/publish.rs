@@ -43,6 +43,14 @@ pub enum PublishError {
         /// The partition.
         partition: PartitionId,
     },
+    /// The partition refuses publishes, because its stream mirrors one of another cluster.
+    #[error("readonly partition: {partition}: the stream mirrors {origin}, so publish there")]
+    Mirrored {
+        /// The partition.
+        partition: PartitionId,
+        /// The link and the stream in its cluster.
+        origin: String,
+    },
     /// On a stream with optimistic concurrency control, a publisher must ask for an acknowledgement.
     #[error("stream with concurrency control must have AckPolicy set")]
     AckPolicyRequired,
@@ -220,7 +228,7 @@ classes!(PublishError {
     Self::StreamNotFound { .. } => NotFound.because("no-stream"),
     Self::PartitionNotFound { .. } => NotFound.because("no-partition"),
     Self::InvalidSubject => BadName.because("bad-subject"),
-    Self::Readonly { .. } => Readonly.because("readonly"),
+    Self::Readonly { .. } | Self::Mirrored { .. } => Readonly.because("readonly"),
     Self::AckPolicyRequired => Invalid.because("needs-ack"),
     Self::Resume(cause) => Unavailable.because(cause.class().reason),
     Self::IncorrectOffset { .. } => WrongOffset.because("wrong-offset"),

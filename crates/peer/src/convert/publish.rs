@@ -211,7 +211,9 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::StreamNotFound { stream } => Reason::StreamNotFound(stream),
         PublishError::PartitionNotFound { partition } => Reason::PartitionNotFound(partition),
         PublishError::InvalidSubject => Reason::InvalidSubject(NOTHING),
-        PublishError::Readonly { partition } => Reason::Readonly(partition.get()),
+        PublishError::Readonly { partition } | PublishError::Mirrored { partition, .. } => {
+            Reason::Readonly(partition.get())
+        }
         PublishError::AckPolicyRequired => Reason::AckPolicyRequired(NOTHING),
         PublishError::Resume(reason) => Reason::NotResumed(v1::NotResumed { reason: Some(not_resumed(reason)) }),
         PublishError::IncorrectOffset { expected, next } => {

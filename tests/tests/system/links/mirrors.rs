@@ -213,10 +213,21 @@ async fn a_commit_in_the_mirror_outlives_a_restart_and_a_position_passes_a_marke
     eu.run("publish orders a --transaction").await;
     eu.run("groups seek theirs --kafka --stream orders --to offset:2").await;
     us.until_output("groups lag theirs --kafka", "orders 0 2 1 0").await;
+    // No controller sees these commits before the restart.
     eu.proxy.cut(true);
-    for group in ["theirs", "new"] {
-        us.run(&format!("groups seek {group} --kafka --stream orders --to offset:0")).await;
-        us.until_output("links status", &format!("`kafka/{group}` has committed here")).await;
-    }
-    assert!(us.killed_and_started().await.run("links status").await.contains("has committed here"));
+    us.run("groups seek theirs --kafka --stream orders --to offset:0").await;
+    us.run("cursors set reader orders 0").await;
+    let us = us.killed_and_started().await;
+    eu.publish("orders", "b c").await;
+    eu.run("cursors set reader orders 3").await;
+    eu.run("groups seek last --kafka --stream orders --to offset:4").await;
+    eu.proxy.cut(false);
+
+    us.until_output("groups lag last --kafka", "orders 0 4 4 0").await;
+    us.until_output("groups lag theirs --kafka", "orders 0 0 4 4").await;
+    assert_eq!(us.run("cursors get reader orders").await.trim(), "0");
+    us.until_output("links status", "`cursor/reader` has committed here").await;
+    us.run("cursors delete reader orders").await;
+    us.until_output("cursors get reader orders", "3").await;
+    us.assert_refuses("publish orders d", "the stream mirrors eu/orders").await;
 }

@@ -1,0 +1,72 @@
+//! Finds in this log how far a merge has come.
+
+use liftbridge_broker::LedPartition;
+use liftbridge_commitlog::{Batch, merged_offset};
+use liftbridge_proto::v1::CopyMark;
+use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId};
+
+use super::not_stored;
+use crate::own_log::{READ_BYTES_MAX, batch_at, new_reader, read};
+use crate::rules::marks::checksum;
+use crate::trouble::Trouble;
+
+/// A search begins with so many of the newest offsets.
+const FIRST_SEARCH_OFFSETS: u64 = 1024;
+
+/// The last message that a merge has stored.
+#[derive(Clone, Copy)]
+pub(super) struct Last {
+    pub(super) there: Offset,
+    here: Offset,
+}
+
+impl Last {
+    /// By the partition's table of producers.
+    pub(super) async fn of(led: &LedPartition, producer: ProducerId) -> Result<Option<Self>, Trouble> {
+        let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
+        Ok(run.and_then(|run| {
+            Some(Self { there: merged_offset(run.epoch.get(), run.last().get()), here: run.end().previous()? })
+        }))
+    }
+
+    /// By the batches before `end`. The table knows none that a restore has left in the archive.
+    pub(super) async fn before(
+        led: &LedPartition,
+        producer: ProducerId,
+        mut end: Offset,
+    ) -> Result<Option<Self>, Trouble> {
+        let (log_start, reader, mut count) = (led.status().log_start, new_reader(), FIRST_SEARCH_OFFSETS);
+        while end > log_start {
+            let start = Offset::new(end.get().saturating_sub(count)).max(log_start);
+            let (mut next, mut last) = (start, None);
+            while next < end {
+                let found = read(led, next, READ_BYTES_MAX, reader).await?;
+                last = found.batches.iter().rev().find_map(|batch| Self::in_batch(batch, producer)).or(last);
+                next = found.next;
+            }
+            if last.is_some() {
+                return Ok(last);
+            }
+            (end, count) = (start, count.saturating_mul(2));
+        }
+        Ok(None)
+    }
+
+    fn in_batch(batch: &Batch, producer: ProducerId) -> Option<Self> {
+        let header = batch.header();
+        let (stamp, here) = (header.producer.filter(|it| it.id == producer.get())?, header.end_offset().previous()?);
+        Some(Self { there: merged_offset(stamp.epoch, stamp.base_sequence).plus(here.since(header.base_offset)), here })
+    }
+
+    /// The mark that the message has in the source, if it is still here.
+    pub(super) async fn mark(self, led: &LedPartition) -> Result<Option<CopyMark>, Trouble> {
+        let Self { there, here } = self;
+        let record = batch_at(led, here).await?.and_then(|it| it.records().flatten().find(|it| it.offset == here));
+        Ok(record.and_then(|record| {
+            let origin = Origin::parse(&record.headers.iter().rfind(|header| header.name == ORIGIN_HEADER)?.value)?;
+            // An expired message is merged without its value.
+            let checksum = (!record.value.is_empty()).then(|| checksum(&record));
+            Some(CopyMark { offset: there.get(), time: origin.time.as_nanos(), checksum })
+        }))
+    }
+}

@@ -1,0 +1,73 @@
+//! The calls to one server of another cluster. Servers make them by gRPC, and the simulator in memory.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
+use liftbridge_client::LinksClient;
+use liftbridge_proto::v1::{
+    ChangeLinkResponse, CopyPiece, CopyRequest, DemoteRequest, DemoteResponse, DescribeSourceRequest, PositionsRequest,
+    PositionsResponse, ReturnStraysRequest, SourceDescription,
+};
+use tonic::{Response, Status};
+
+/// The outcome of a call.
+pub type Answer<T> = BoxFuture<'static, Result<T, Status>>;
+/// What a source sends in a `Copy` call.
+pub type Pieces = BoxStream<'static, Result<CopyPiece, Status>>;
+
+/// Takes the place of gRPC, with its certificates and logins.
+pub trait Dialer: Debug + Send + Sync {
+    /// The server at this address. Nothing is sent before the first call.
+    fn dial(&self, address: &str) -> Arc<dyn SourceServer>;
+}
+
+/// The calls of `liftbridge.v1.Links` that links make.
+pub trait SourceServer: Debug + Send + Sync {
+    /// `Describe`.
+    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription>;
+    /// `Positions`.
+    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse>;
+    /// `Demote`.
+    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse>;
+    /// `ReturnStrays`.
+    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse>;
+    /// `Copy`.
+    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces>;
+}
+
+#[derive(Debug)]
+pub(crate) struct ByGrpc(pub(crate) LinksClient);
+
+impl ByGrpc {
+    fn call<T, F>(&self, call: impl FnOnce(LinksClient) -> F) -> Answer<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
+    {
+        call(self.0.clone()).map(|answer| Ok(answer?.into_inner())).boxed()
+    }
+}
+
+impl SourceServer for ByGrpc {
+    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription> {
+        self.call(|mut it| async move { it.describe(request).await })
+    }
+
+    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse> {
+        self.call(|mut it| async move { it.positions(request).await })
+    }
+
+    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse> {
+        self.call(|mut it| async move { it.demote(request).await })
+    }
+
+    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse> {
+        self.call(|mut it| async move { it.return_strays(request).await })
+    }
+
+    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces> {
+        self.call(|mut it| async move { Ok(it.copy(requests).boxed().await?.map(StreamExt::boxed)) })
+    }
+}

@@ -14,8 +14,11 @@ pub(crate) enum World {
     Node,
     /// Servers that form a cluster.
     Cluster,
-    /// Either, in turn.
-    Both,
+    /// Clusters with links between them.
+    Federation,
+    /// Each, in turn.
+    #[value(alias = "both")]
+    All,
 }
 
 impl World {
@@ -23,7 +26,8 @@ impl World {
         match self {
             Self::Node => "node",
             Self::Cluster => "cluster",
-            Self::Both => "both",
+            Self::Federation => "federation",
+            Self::All => "all",
         }
     }
 }
@@ -32,7 +36,7 @@ impl World {
 #[derive(Args)]
 pub(crate) struct SimArguments {
     /// What is simulated.
-    #[arg(long, value_enum, default_value_t = World::Both)]
+    #[arg(long, value_enum, default_value_t = World::All)]
     pub(crate) world: World,
     /// The first seed; a fresh one when left out.
     #[arg(long)]

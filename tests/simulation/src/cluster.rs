@@ -2,7 +2,7 @@
 //! between them.
 //!
 //! Each server is a real broker with its gate and Kafka's listener. Only its surroundings are simulated: `tasks` runs
-//! it in virtual time, `links` has its connections in memory, and its volume loses writes, tears them, flips bits and
+//! it in virtual time, `peers` has its connections in memory, and its volume loses writes, tears them, flips bits and
 //! refuses operations.
 //!
 //! Accidents happen for a number of steps. Then everything is repaired, and the cluster has to recover by itself,
@@ -13,12 +13,13 @@ mod bucket;
 mod checkers;
 mod consumer;
 mod excuse;
-mod links;
+mod federation;
 mod medium;
 mod member;
 mod network;
 mod outbox;
 mod parcel;
+mod peers;
 mod process;
 mod producer;
 mod replica;
@@ -30,4 +31,4 @@ mod transactor;
 mod words;
 mod world;
 
-pub use run::run_cluster;
+pub use run::{run_cluster, run_federation};

@@ -1,10 +1,11 @@
 //! Simulations with virtual time, in one thread, on disks that fail. Each seed gives another run, and thousands of
 //! runs are quick.
 //!
-//! There are two worlds. The first has a single partition: the commit log on a volume that loses writes, tears
+//! There are three worlds. The first has a single partition: the commit log on a volume that loses writes, tears
 //! them, flips bits and refuses operations, with the replication leader that decides what is committed and how
-//! publishers are answered. The second, `cluster`, has whole servers and a network between them. Both run the code
-//! that servers run. The rules that must hold are in `checkers`, each in its own file.
+//! publishers are answered. The second, `cluster`, has whole servers and a network between them. The third,
+//! `cluster::federation`, has clusters with links between them. All run the code that servers run.
+//! The rules that must hold are in `checkers`, each in its own file.
 //!
 //! A run depends only on its seed. To repeat a failure, run `cargo xtask sim --world W --seed N --steps M`.
 
@@ -21,6 +22,6 @@ mod summary;
 mod trace;
 mod world;
 
-pub use cluster::run_cluster;
+pub use cluster::{run_cluster, run_federation};
 pub use run::{Failure, WorldKind, run};
 pub use summary::{ACKED, Summary};

@@ -12,6 +12,19 @@ pub enum WorldKind {
     Node,
     /// Servers that form a cluster.
     Cluster,
+    /// Clusters with links between them.
+    Federation,
+}
+
+impl WorldKind {
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Cluster => "cluster",
+            Self::Federation => "federation",
+        }
+    }
 }
 
 /// A broken rule.
@@ -34,12 +47,9 @@ impl fmt::Display for Failure {
             writeln!(f, "    {line}")?;
         }
         writeln!(f, "seed {seed}, step {step}: {broken}")?;
-        let (kind, steps) = match world {
-            WorldKind::Node => ("node", step),
-            // A failure after the last step has the number `steps + 1`. What happens after the last step depends on
-            // the number of steps, so do not add one.
-            WorldKind::Cluster => ("cluster", step.min(steps)),
-        };
+        // A failure after the last step has the number `steps + 1`. What happens after the last step depends on the
+        // number of steps, so do not add one.
+        let (kind, steps) = (world.name(), step.min(steps));
         write!(f, "see it again: cargo xtask sim --world {kind} --seed {seed} --steps {steps}")
     }
 }

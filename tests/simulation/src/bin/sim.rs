@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_dice::Dice;
-use liftbridge_simulation::{Summary, WorldKind, run, run_cluster};
+use liftbridge_simulation::{Failure, Summary, WorldKind, run, run_cluster, run_federation};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -18,9 +18,6 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 const FAILURES_MAX: usize = 20;
 /// How many seeds there are between two progress reports.
 const SEEDS_PER_WORD: u64 = 500;
-/// The world of a process that runs one seed of a cluster for its parent.
-const CHILD: &str = "one-cluster";
-
 /// The seed of the next random bytes.
 static ENTROPY: AtomicU64 = AtomicU64::new(0);
 
@@ -57,7 +54,7 @@ impl Runs {
         self.tried += 1;
         let lived = match self.world {
             WorldKind::Node => run(seed, self.steps).map_err(|failure| eprintln!("{failure}\n")).ok(),
-            WorldKind::Cluster => run_child(seed, self.steps),
+            world => run_child(world, seed, self.steps),
         };
         match lived {
             Some(summary) => self.sum.add(summary),
@@ -77,14 +74,25 @@ impl Runs {
 }
 
 /// `None` if the seed has broken a rule. The child has said which.
-fn run_child(seed: u64, steps: u64) -> Option<Summary> {
+fn run_child(world: WorldKind, seed: u64, steps: u64) -> Option<Summary> {
     let mut child = Command::new(std::env::current_exe().expect("this program has a path"));
-    child.args(["--world", CHILD, "--seed", &seed.to_string(), "--steps", &steps.to_string()]);
+    child.args([
+        "--world",
+        &format!("one-{}", world.name()),
+        "--seed",
+        &seed.to_string(),
+        "--steps",
+        &steps.to_string(),
+    ]);
     let output = child.stderr(Stdio::inherit()).output().expect("this program can be started");
     if output.status.code().is_none() {
         eprintln!("seed {seed}: {}\n", output.status);
     }
     output.status.success().then(|| Summary::parse(&String::from_utf8_lossy(&output.stdout)))
+}
+
+fn tell_parent(outcome: Result<Summary, Failure>) -> Result<(), String> {
+    outcome.map(|summary| println!("{summary}")).map_err(|failure| format!("{failure}\n"))
 }
 
 fn log_as_asked() -> Result<(), String> {
@@ -100,7 +108,7 @@ fn log_as_asked() -> Result<(), String> {
 }
 
 fn simulate(arguments: &[String]) -> Result<(), String> {
-    let usage = "usage: sim --world node|cluster|both --seed N --steps M --seeds K (0 = for ever)";
+    let usage = "usage: sim --world node|cluster|federation|all --seed N --steps M --seeds K (0 = for ever)";
     let value = |name: &str| arguments.iter().skip_while(|argument| *argument != name).nth(1).ok_or(usage);
     let number = |name: &str| value(name)?.parse::<u64>().map_err(|_| usage);
     let (first, steps) = (number("--seed")?, number("--steps")?);
@@ -110,8 +118,10 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
     let worlds: &[WorldKind] = match value("--world")?.as_str() {
         "node" => &[WorldKind::Node],
         "cluster" => &[WorldKind::Cluster],
-        "both" => &[WorldKind::Node, WorldKind::Cluster],
-        CHILD => return run_cluster(first, steps).map(|it| println!("{it}")).map_err(|it| format!("{it}\n")),
+        "federation" => &[WorldKind::Federation],
+        "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation],
+        "one-cluster" => return tell_parent(run_cluster(first, steps)),
+        "one-federation" => return tell_parent(run_federation(first, steps)),
         _ => return Err(usage.to_owned()),
     };
     let seeds = number("--seeds")?;

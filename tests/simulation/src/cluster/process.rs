@@ -18,16 +18,18 @@ use std::time::Duration;
 use liftbridge_broker::{BrokerConfig, Probe, Shutdown, is_removal};
 use liftbridge_gate::{Arrival, Door, Gate, Transport};
 use liftbridge_kafka::KafkaListener;
+use liftbridge_links::port::Dialer;
+use liftbridge_links::{Links, LinksConfig};
 use liftbridge_metadata_raft::{Applied, ClusterState, LogIndex};
 use liftbridge_partition::Clock;
-use liftbridge_types::Timestamp;
+use liftbridge_types::{HostPort, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::bucket::Bucket;
-use super::links::{Links, address};
 use super::medium::Witness;
 use super::outbox::{Outbox, Power};
+use super::peers::{Connections, address};
 use super::replica::Replica;
 use super::settings::{Settings, archive_config, kafka_config};
 use super::tasks::Tasks;
@@ -52,9 +54,18 @@ pub(super) struct Beginning {
     pub(super) join: Vec<u64>,
     /// Whether it offers only the old feature level.
     pub(super) holds_level: bool,
+    /// Set if its links can reach other clusters.
+    pub(super) linked: Option<Linked>,
     /// The number of this process among all of the world.
     pub(super) life: u64,
     pub(super) time: Time,
+}
+
+/// How a server and other clusters reach each other.
+#[derive(Clone, Debug)]
+pub(super) struct Linked {
+    pub(super) dialer: Arc<dyn Dialer>,
+    pub(super) advertised: HostPort,
 }
 
 /// What a server's clocks show.
@@ -83,7 +94,7 @@ struct Parts {
     number: u64,
     clock: Arc<SetClock>,
     outbox: Outbox,
-    links: Arc<Links>,
+    peers: Arc<Connections>,
     /// It has the broker as soon as its metadata is open.
     witness: Arc<Witness>,
     /// Set when the broker takes requests.
@@ -104,21 +115,24 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn start(beginning: Beginning) -> Self {
-        let Beginning { number, power, settings, bucket, join, holds_level, life, time } = beginning;
+        let Beginning { number, power, settings, bucket, join, holds_level, linked, life, time } = beginning;
         let outbox = Outbox::new(power.clone());
         let witness = Witness::new(number, outbox.clone(), power.volume.clone(), settings.sync);
-        let links = Links::new(outbox.clone(), Arc::clone(&witness), life);
+        let peers = Connections::new(outbox.clone(), Arc::clone(&witness), life);
         let mut config = settings.of_server(broker(number), power.volume.clone(), power.boot());
         config.archive = bucket.map(archive_config).unwrap_or_default();
-        config.cluster.peers = Arc::clone(&links) as _;
+        config.cluster.peers = Arc::clone(&peers) as _;
         config.cluster.peer_address = Some(address(number));
         config.cluster.join = join.into_iter().map(address).collect();
         config.cluster.holds_feature_level = holds_level;
+        if let Some(Linked { advertised, .. }) = linked.clone() {
+            (config.advertised_host, config.advertised_port) = (advertised.host, advertised.port);
+        }
         let clock = Arc::new(SetClock(Mutex::new(time)));
-        let parts = Arc::new(Parts { number, clock, outbox, links, witness, client: Mutex::default() });
+        let parts = Arc::new(Parts { number, clock, outbox, peers, witness, client: Mutex::default() });
         let (tasks, (stop, stopped), of_main) = (Tasks::new(time.now), oneshot::channel(), Arc::clone(&parts));
         tasks.spawn(async move {
-            let reason = of_main.run(config, stopped).await.unwrap_or_else(|reason| reason);
+            let reason = of_main.run(config, linked.map(|it| it.dialer), stopped).await.unwrap_or_else(|reason| reason);
             of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
         });
         Self { tasks, parts, holds_level, stop: Some(stop), replicas: BTreeMap::new() }
@@ -175,8 +189,8 @@ impl Process {
     }
 
     /// Its connections to the other servers.
-    pub(super) fn links(&self) -> &Links {
-        &self.parts.links
+    pub(super) fn peers(&self) -> &Connections {
+        &self.parts.peers
     }
 
     /// Whether it has started, and does not stop.
@@ -210,13 +224,13 @@ impl Process {
     /// Handles a packet.
     pub(super) fn receive(&self, from: u64, packet: Packet) {
         let _entered = self.tasks.enter();
-        self.parts.links.receive(from, packet);
+        self.parts.peers.receive(from, packet);
     }
 
     /// The connection to another server has opened or closed.
     pub(super) fn set_link(&self, to: u64, is_up: bool) {
         let _entered = self.tasks.enter();
-        self.parts.links.set(to, is_up);
+        self.parts.peers.set(to, is_up);
     }
 
     /// Gives up the role of the controller.
@@ -242,14 +256,19 @@ impl Drop for Process {
     fn drop(&mut self) {
         let _entered = self.tasks.enter();
         self.parts.witness.set_probe(None).inspect(Probe::kill);
-        self.parts.links.close();
+        self.parts.peers.close();
         drop(self.parts.client.lock().take());
     }
 }
 
 impl Parts {
     /// The main task. Both results say why it has ended.
-    async fn run(&self, config: BrokerConfig, stopped: oneshot::Receiver<()>) -> Result<String, String> {
+    async fn run(
+        &self,
+        config: BrokerConfig,
+        dialer: Option<Arc<dyn Dialer>>,
+        stopped: oneshot::Receiver<()>,
+    ) -> Result<String, String> {
         let outbox = self.outbox.clone();
         let observe = move |applied: &Applied| outbox.say(Said::Applied(applied.clone()));
         let begun = Probe::begin(config, Arc::clone(&self.clock) as _, observe).await;
@@ -263,15 +282,18 @@ impl Parts {
             let caller = visitor.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
             let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
             kafka.serve(&broker, gate.clone()).await;
-            let (links, witness, outbox) = (Arc::clone(&self.links), Arc::clone(&self.witness), self.outbox.clone());
+            let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());
             let (broker, kafka) = (broker.clone(), Arc::new(kafka));
+            let links = Links::new(broker.clone(), LinksConfig::default(), dialer.clone());
+            dialer.map(|_| tokio::spawn(Arc::clone(&links).run()));
             *self.client.lock() = Some(Client {
+                links,
                 probe,
                 broker,
                 gate,
                 caller,
                 kafka,
-                links,
+                peers,
                 witness,
                 outbox,
                 unanswered: Arc::downgrade(&unanswered),

@@ -48,9 +48,11 @@ use super::consumer::Consumer;
 use super::network::Network;
 use super::process::{Beginning, Client, Process};
 use super::replica::Replica;
+use super::run::Simulated;
 use super::server::Server;
 use super::settings::{Repeating, Settings};
 use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
+use crate::summary::Summary;
 use crate::trace::Trace;
 use clocks::Clocks;
 use members::Members;
@@ -183,9 +185,8 @@ pub(super) struct World {
     mended_at: Duration,
 }
 
-impl World {
-    /// A world in which no server has started yet.
-    pub(super) fn new(seed: u64) -> Self {
+impl Simulated for World {
+    fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
         let count = 3 + dice.below(SERVERS_MAX - 2);
         let settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
@@ -244,7 +245,7 @@ impl World {
     }
 
     /// Lets the first servers form a cluster with some streams.
-    pub(super) fn found(&mut self) -> Result<(), String> {
+    fn found(&mut self) -> Result<(), String> {
         self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
         while !self.servers.values().all(Server::serves) {
             if self.now > FOUNDING_MAX {
@@ -264,8 +265,7 @@ impl World {
         (0..2).try_for_each(|_| self.create().map(drop))
     }
 
-    /// Carries out one step.
-    pub(super) fn step(&mut self, step: u64) -> Result<(), String> {
+    fn step(&mut self, step: u64) -> Result<(), String> {
         let pause = Duration::from_micros(500 + self.dice.below(30_000));
         self.beat(pause)?;
         self.disturb_clocks();
@@ -285,10 +285,20 @@ impl World {
         self.check_levels()
     }
 
-    pub(super) fn trace(&self) -> &Trace {
+    fn heal(&mut self) -> Result<(), String> {
+        self.recover()
+    }
+
+    fn trace(&self) -> &Trace {
         &self.trace
     }
 
+    fn summary(&self) -> Summary {
+        self.counted()
+    }
+}
+
+impl World {
     /// Lets a few milliseconds pass.
     fn short_beat(&mut self) -> Result<(), String> {
         let pause = Duration::from_micros(2000 + self.dice.below(12_000));
@@ -388,9 +398,9 @@ impl World {
         let numbers: Vec<u64> = self.servers.keys().copied().collect();
         for from in self.numbers(Server::is_moving) {
             for to in numbers.iter().copied().filter(|to| *to != from) {
-                let links = |number| self.servers[number].process.as_ref().map(Process::links);
-                let Some(own) = links(&from) else { continue };
-                let listens = self.servers[&to].is_moving() && links(&to).is_some_and(|links| links.is_open());
+                let peers = |number| self.servers[number].process.as_ref().map(Process::peers);
+                let Some(own) = peers(&from) else { continue };
+                let listens = self.servers[&to].is_moving() && peers(&to).is_some_and(|peers| peers.is_open());
                 let is_up = own.is_up(to);
                 let is_stale = is_up && self.network.is_broken(from, to);
                 let open = listens && own.dials(to) && self.network.joins(from, to) && !is_stale;
@@ -415,8 +425,17 @@ impl World {
         let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
         server.paused = false;
         let (power, settings, time) = (server.power.clone(), server.settings, server.time(self.now));
-        server.process =
-            Some(Process::start(Beginning { number, power, settings, bucket, join, holds_level, life, time }));
+        server.process = Some(Process::start(Beginning {
+            number,
+            power,
+            settings,
+            bucket,
+            join,
+            holds_level,
+            linked: None,
+            life,
+            time,
+        }));
         self.with(number, Process::work)
     }
 

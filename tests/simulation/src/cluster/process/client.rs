@@ -6,11 +6,12 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Probe};
 use liftbridge_gate::{Caller, Gate, Governed};
 use liftbridge_kafka::KafkaListener;
+use liftbridge_links::Links;
 use liftbridge_metadata_raft::Command;
 
-use crate::cluster::links::Links;
 use crate::cluster::medium::Witness;
 use crate::cluster::outbox::Outbox;
+use crate::cluster::peers::Connections;
 use crate::cluster::words::{Said, Target};
 
 /// What the task of a request needs.
@@ -19,9 +20,10 @@ pub(in crate::cluster) struct Client {
     pub(in crate::cluster) broker: Broker,
     pub(super) probe: Probe,
     pub(super) gate: Gate,
-    pub(super) caller: Caller,
+    pub(in crate::cluster) caller: Caller,
+    pub(in crate::cluster) links: Arc<Links>,
     pub(super) kafka: Arc<KafkaListener>,
-    pub(super) links: Arc<Links>,
+    pub(super) peers: Arc<Connections>,
     pub(super) witness: Arc<Witness>,
     pub(super) outbox: Outbox,
     /// Each publish holds this until it has its answer.

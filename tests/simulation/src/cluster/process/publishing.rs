@@ -57,13 +57,13 @@ impl Client {
     }
 
     fn reporter(&self, request: u64, parcel: &Parcel) -> impl FnOnce(PublishOutcome) + Send + use<> {
-        let Self { links, witness, outbox, .. } = self.clone();
+        let Self { peers, witness, outbox, .. } = self.clone();
         let (number, count, ack_policy) = (parcel.number(), parcel.count().into(), parcel.ack_policy);
         let unanswered = self.unanswered.upgrade();
         move |outcome| {
             drop(unanswered);
             let origin = outcome.as_ref().ok().and_then(|acked| {
-                links.take_origin(number).unwrap_or_else(|| witness.on_acked(acked.into(), count, ack_policy))
+                peers.take_origin(number).unwrap_or_else(|| witness.on_acked(acked.into(), count, ack_policy))
             });
             let receipt = outcome.map(|acked| (acked.offset, acked.duplicate));
             outbox.say(Said::Answered { request, origin, receipt });

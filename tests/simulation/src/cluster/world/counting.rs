@@ -50,7 +50,7 @@ impl World {
         self.deleted.contains(&partition.stream) || self.namesakes.contains(&partition.stream)
     }
 
-    pub(in crate::cluster) fn summary(&self) -> Summary {
+    pub(in crate::cluster) fn counted(&self) -> Summary {
         let mut counts = BTreeMap::from(Excuse::ALL.map(|excuse| (excuse.name().to_owned(), 0)));
         counts.extend(self.counts.borrow().iter().map(|(name, count)| ((*name).to_owned(), *count)));
         counts.extend(self.idle_steps.iter().map(|(reason, count)| (format!("{IDLE}: {reason}"), *count)));

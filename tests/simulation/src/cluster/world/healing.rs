@@ -26,7 +26,7 @@ const BEATS_PER_DISTURBANCE: u64 = 60;
 
 impl World {
     /// Ends all faults, waits until the cluster has recovered, and checks everything.
-    pub(in crate::cluster) fn heal(&mut self) -> Result<(), String> {
+    pub(in crate::cluster) fn recover(&mut self) -> Result<(), String> {
         self.trace.tell(format!("{:?} everything is mended", self.now));
         (self.healing, self.mended_at) = (true, self.now);
         self.transacting.busy_until = self.now;

@@ -27,7 +27,7 @@ use super::words::{Origin, Packet, PartitionKey, Said, Vouching, broker, server}
 const JOIN_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A server's connections. All are closed at first.
-pub(super) struct Links {
+pub(super) struct Connections {
     outbox: Outbox,
     witness: Arc<Witness>,
     state: Mutex<State>,
@@ -61,7 +61,7 @@ struct Arrived {
     at: Instant,
 }
 
-impl Links {
+impl Connections {
     /// `life` tells the answers to this process from those to earlier ones.
     pub(super) fn new(outbox: Outbox, witness: Arc<Witness>, life: u64) -> Arc<Self> {
         Arc::new(Self { outbox, witness, state: Mutex::new(State { latest: life << 32, ..State::default() }) })
@@ -179,13 +179,13 @@ impl Links {
     }
 }
 
-impl fmt::Debug for Links {
+impl fmt::Debug for Connections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Links").finish_non_exhaustive()
+        f.debug_struct("Connections").finish_non_exhaustive()
     }
 }
 
-impl PartitionLinks for Links {
+impl PartitionLinks for Connections {
     fn send(&self, to: &BrokerId, PartitionMessage { stream, partition, message }: PartitionMessage) {
         let key = PartitionKey { stream, partition };
         if let Body::Position { durable_end, .. } | Body::Progress { durable_end, .. } = message.body {
@@ -199,7 +199,7 @@ impl PartitionLinks for Links {
     }
 }
 
-impl Peers for Links {
+impl Peers for Connections {
     fn introduce(&self, _id: &BrokerId, _cluster_id: Option<&str>) {}
 
     fn open(&self, inbox: Arc<dyn PeerInbox>) {

@@ -1,0 +1,147 @@
+//! The rules of mirrors. Each message about a broken one begins with its number in `docs/simulation.md`.
+
+use liftbridge_broker::{PositionKind, Positions};
+use liftbridge_types::Offset;
+
+use super::clients::{APART, FOLLOWING, key_of_message};
+use super::history::{History, Stored};
+use super::plan::{Cleaning, Failover, Kind};
+use super::site::Site;
+use super::{Federation, STREAM};
+
+impl Federation {
+    /// For a message that its own cluster has just committed.
+    pub(super) fn check_offset(&self, partition: u32, new: Stored) -> Result<(), String> {
+        let mut logs =
+            self.ledger.all(partition).filter(|_| matches!(self.plan.kind, Kind::Mirror(it) if it < Failover::Rivals));
+        match logs.find_map(|(site, history)| Some((site, history.messages.get(&new.offset)?))) {
+            Some((site, other)) => Err(format!("3: site {site} has {other:?} at this offset")),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_writers(&mut self) -> Result<(), String> {
+        if self.plan.failover() != Failover::Switches {
+            return Ok(());
+        }
+        if self.sites.iter().filter(|site| site.is_writer()).count() > 1 {
+            return Err(format!("4: two clusters are writable\n{}", self.shown()));
+        }
+        for site in &self.sites {
+            if self.ledger.writers.insert(site.index, site.is_writer()) == Some(false)
+                && site.is_writer()
+                && site.stored().generation > 0
+            {
+                self.ledger.switch_count += 1;
+                self.check_has_acked(site).map_err(|broken| format!("4: after a switch, {broken}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_has_acked(&self, writer: &Site) -> Result<(), String> {
+        for number in self.reports.lock().acked.iter().filter(|it| !self.ledger.strays.contains(it)) {
+            let own = self.ledger.history(writer, STREAM, self.message(*number).partition);
+            if self.ledger.originals.get(number).is_some_and(|original| self.lacks(own, *original)) {
+                return Err(format!(
+                    "site {} lacks {:?}, which was acknowledged",
+                    writer.index, self.ledger.originals[number]
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a mirror's log has no excuse for not having a message.
+    fn lacks(&self, own: &History, message: Stored) -> bool {
+        let Stored { number, offset, .. } = message;
+        let replaces = |later: &Stored| key_of_message(later.number) == key_of_message(number);
+        let mut later =
+            self.ledger.all(self.message(number).partition).flat_map(|(_, log)| log.messages.range(offset.next()..));
+        let is_replaced = self.plan.cleaning == Cleaning::Compaction && later.any(|(_, it)| replaces(it));
+        let is_unseen = own.unseen.iter().any(|unseen| unseen.contains(&offset));
+        !own.numbers.contains(&number) && !is_replaced && !is_unseen && !self.ledger.missed.contains(&number)
+    }
+
+    fn source_of(&self, mirror: &Site) -> Option<&Site> {
+        let id = mirror.stored().mirrored?.cluster_id;
+        self.sites.iter().find(|site| site.state.as_ref().is_some_and(|state| state.cluster_id() == id))
+    }
+
+    pub(super) fn check_mirrors(&self) -> Result<(), String> {
+        let [writer] = Vec::from_iter(self.sites.iter().filter(|site| site.is_writer()))[..] else {
+            return Err("there is not exactly one writer".to_owned());
+        };
+        if !self.plan.is_rough {
+            self.check_has_acked(writer).map_err(|broken| format!("5: {broken}, and is no listed stray"))?;
+        }
+        for (mirror, source) in self.sites.iter().filter_map(|site| Some((site, self.source_of(site)?))) {
+            for partition in 0..self.plan.partitions {
+                let [own, theirs] = [mirror, source].map(|site| self.ledger.history(site, STREAM, partition));
+                let is_other = |it: &&Stored| self.plan.is_rough && theirs.messages.get(&it.offset) != Some(it);
+                let is_missing = |log, it: &&Stored| !self.ledger.strays.contains(&it.number) && self.lacks(log, **it);
+                if let Some(found) = theirs.messages.values().find(|it| is_missing(own, it)) {
+                    return Err(format!("1: site {} lacks {found:?} of partition {partition}", mirror.index));
+                }
+                if let Some(found) = own.messages.values().find(|it| is_other(it) || is_missing(theirs, it)) {
+                    return Err(format!(
+                        "1: site {} has {found:?} in partition {partition}, and its source not",
+                        mirror.index
+                    ));
+                }
+            }
+            self.check_last_positions(mirror, source)?;
+        }
+        Ok(())
+    }
+
+    /// A takeover moves a position across offsets without messages.
+    pub(super) fn check_copied_positions(&self) -> Result<(), String> {
+        let reports = self.reports.lock();
+        for ((site, _), kept) in reports.positions.iter().filter(|_| !self.plan.is_rough) {
+            let logs = || self.ledger.all(0).filter(|(of, _)| of == site).map(|(_, log)| log);
+            for (copy, position) in kept.iter().filter(|it| !it.is_own).filter_map(|it| Some((it, position_of(it)?))) {
+                let passed = reports.position_max.min(position)..position;
+                if logs().all(|log| position > log.end)
+                    || logs().any(|log| log.messages.range(passed.clone()).next().is_some())
+                {
+                    return Err(format!(
+                        "6: site {site} has {copy:?}, beyond its end or beyond {}",
+                        reports.position_max
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_last_positions(&self, mirror: &Site, source: &Site) -> Result<(), String> {
+        let (reports, stored) = (self.reports.lock(), mirror.stored());
+        for kind in [PositionKind::Cursor, PositionKind::Kafka].into_iter().filter(|_| !self.plan.is_rough) {
+            let find = |site: &Site, name: &str| {
+                let kept = reports.positions.iter().filter(|((of, _), _)| *of == site.index).flat_map(|(_, kept)| kept);
+                kept.into_iter().find(|it| it.kind == kind && it.name == name)
+            };
+            let committed = reports.apart.get(&(mirror.index, kind)).copied().flatten().filter(|_| !stored.was_source);
+            let is_kept = self.plan.cleaning == Cleaning::Compaction || self.plan.failover() == Failover::Rivals;
+            if committed.is_some() && !is_kept && find(mirror, APART).and_then(position_of) != committed {
+                return Err(format!(
+                    "6: site {} has {:?}, but committed {committed:?}",
+                    mirror.index,
+                    find(mirror, APART)
+                ));
+            }
+            let (own, theirs) = (find(mirror, FOLLOWING), find(source, FOLLOWING));
+            let follows = self.plan.failover() == Failover::Switches
+                && !stored.own_groups.iter().any(|it| it.ends_with(FOLLOWING));
+            if follows && own.is_none_or(|it| !it.is_own) && own.and_then(position_of) != theirs.and_then(position_of) {
+                return Err(format!("6: site {} has {own:?}, and its source {theirs:?}", mirror.index));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn position_of(positions: &Positions) -> Option<Offset> {
+    positions.offsets.get(&0).map(|offset| Offset::new(offset.unsigned_abs()))
+}

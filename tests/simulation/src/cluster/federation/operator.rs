@@ -1,0 +1,113 @@
+//! The operator's commands.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_metadata_raft::{Command, CreateStream, ReplicaCount};
+use liftbridge_proto::v1::change_link_request::Change;
+use liftbridge_proto::v1::{ChangeLinkRequest, TakeoverTerms};
+use liftbridge_types::{SettingOverrides, StreamName, Subject};
+
+use super::plan::{Cleaning, Failover, Kind};
+use super::{FOUNDING_MAX, Federation, STREAM};
+
+const MESSAGES_KEPT: u64 = 15;
+
+impl Federation {
+    pub(super) fn propose(&mut self, site: usize, command: Command) {
+        self.serve(site, |client| client.propose(0, command));
+    }
+
+    pub(super) fn create_stream(&mut self, site: usize) {
+        let cleaning = self.plan.cleaning;
+        let stream = CreateStream {
+            name: StreamName::new(STREAM).expect("a legal name"),
+            subject: Subject::new(STREAM).expect("a legal subject"),
+            group: None,
+            partitions: self.plan.partitions,
+            // Elections can be forced only while most servers are up.
+            replicas: if self.plan.is_rough { ReplicaCount::UpTo(2) } else { ReplicaCount::EveryBroker },
+            overrides: SettingOverrides {
+                min_isr: self.plan.is_rough.then_some(1),
+                compact_enabled: Some(cleaning == Cleaning::Compaction),
+                retention_max_messages: Some(if cleaning == Cleaning::ShortRetention { MESSAGES_KEPT } else { 0 }),
+                ..SettingOverrides::default()
+            },
+            at: self.sites[site].servers[&1].wall(self.now),
+        };
+        self.propose(site, Command::CreateStream(stream));
+    }
+
+    pub(super) fn command(&mut self, site: usize, name: &str, change: Change) {
+        let (told, reports) = (format!("site {site}: {change:.60?}"), Arc::clone(&self.reports));
+        let request = ChangeLinkRequest { name: name.to_owned(), is_trial: false, change: Some(change) };
+        self.serve(site, |client| async move {
+            let outcome = client.links.change(request).await.map(|answer| answer.lines);
+            reports.lock().done_count += u64::from(outcome.is_ok());
+            reports.lock().lines.push(format!("{told}: {outcome:?}"));
+        });
+    }
+
+    /// Repeats a command until it succeeds.
+    pub(super) fn insist(&mut self, site: usize, name: &str, change: &Change) -> Result<(), String> {
+        let (before, end) = (self.reports.lock().done_count, self.now + FOUNDING_MAX);
+        while self.reports.lock().done_count == before {
+            (self.now < end).then_some(()).ok_or_else(|| format!("site {site} refuses {change:?}"))?;
+            self.command(site, name, change.clone());
+            self.pass(Duration::from_millis(500))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn fail_over(&mut self, site: usize) -> String {
+        let failover = self.plan.failover();
+        if failover == Failover::Never || self.sites[site].is_writer() {
+            return "no failover".to_owned();
+        }
+        if failover == Failover::Switches || self.dice.percent(50) {
+            let within = [300, 5000, 120_000][self.dice.index(3)];
+            self.command(site, STREAM, Change::SwitchWithinMs(within));
+            return format!("site {site} switches");
+        }
+        if failover == Failover::Takeovers && !self.knows_all_takeovers(site) {
+            return "no takeover".to_owned();
+        }
+        self.take_over(site)
+    }
+
+    pub(super) fn take_over(&mut self, site: usize) -> String {
+        self.count("takeovers");
+        self.taken_over_at = self.now;
+        self.command(site, STREAM, Change::Takeover(TakeoverTerms::default()));
+        format!("site {site} takes over")
+    }
+
+    /// Whether all earlier changes of the writer are over, and this cluster has copied their gaps.
+    fn knows_all_takeovers(&self, site: usize) -> bool {
+        let own = &self.sites[site];
+        let mut others = self.sites.iter().filter(|other| other.index != site);
+        let is_over =
+            others.all(|it| it.stored().handover.is_none() && it.stored().generation <= own.stored().generation);
+        let mut notes = self.sites.iter().flat_map(super::site::Site::notes);
+        let has_gaps =
+            notes.all(|it| it.gaps.iter().all(|gap| self.ledger.history(own, STREAM, it.partition).end >= gap.end));
+        // A command may still be on its way.
+        is_over && has_gaps && self.now > self.taken_over_at + Duration::from_secs(8)
+    }
+
+    /// Does what the last status advises.
+    pub(super) fn apply_remedies(&mut self) -> String {
+        let status = std::mem::take(&mut self.reports.lock().status);
+        for (site, row) in status.iter().flat_map(|(site, rows)| rows.iter().map(move |row| (*site, row))) {
+            let change = match (row.state.as_str(), self.plan.kind) {
+                ("missed", _) | ("parted" | "recreated", Kind::Merge(_)) => Change::Accept(true),
+                ("parted" | "recreated", _) => Change::Reset(true),
+                _ => continue,
+            };
+            self.count(if row.state == "missed" { "gaps accepted" } else { "partings" });
+            self.command(site, STREAM, change);
+        }
+        self.survey();
+        "the operator looks".to_owned()
+    }
+}

@@ -1,0 +1,240 @@
+//! The network between the clusters. Like TCP, it keeps the order of a connection, and holds its bytes during a cut.
+//! So a request can arrive long after its caller has given up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, poll_fn};
+use futures_util::{FutureExt as _, StreamExt as _};
+use liftbridge_broker::LinkError;
+use liftbridge_dice::Dice;
+use liftbridge_links::port::{Answer, Dialer, Pieces, SourceServer};
+use liftbridge_proto::v1::{
+    ChangeLinkResponse, CopyRequest, DemoteRequest, DemoteResponse, DescribeSourceRequest, PositionsRequest,
+    PositionsResponse, ReturnStraysRequest, SourceDescription,
+};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
+
+use crate::cluster::process::Client;
+
+/// The quality of the way from one cluster to another.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Way {
+    pub(super) delay_max_ms: u64,
+    /// How long each byte of a batch takes.
+    pub(super) byte_time: Duration,
+    pub(super) is_cut: bool,
+}
+
+pub(super) enum Load {
+    /// It begins a task on a server.
+    Call { site: usize, server: u64, serve: Box<dyn FnOnce(Client) -> BoxFuture<'static, ()> + Send> },
+    /// It wakes a task that waits for it.
+    Data(Box<dyn FnOnce() + Send>),
+}
+
+/// One direction of a connection.
+#[derive(Clone, Copy, Debug)]
+struct Line {
+    number: u64,
+    from: usize,
+    to: usize,
+    last_due: Duration,
+}
+
+struct Flight {
+    line: Line,
+    load: Load,
+}
+
+pub(super) struct WideArea(Mutex<State>);
+
+struct State {
+    now: Duration,
+    dice: Dice,
+    ways: BTreeMap<(usize, usize), Way>,
+    flights: Vec<Flight>,
+    line_count: u64,
+    /// The lines that have lost a part, and take nothing more.
+    broken: BTreeSet<u64>,
+    batch_bytes: u64,
+}
+
+impl WideArea {
+    pub(super) fn new(seed: u64) -> Arc<Self> {
+        let (now, ways, flights, line_count, broken, batch_bytes) = Default::default();
+        Arc::new(Self(Mutex::new(State { now, dice: Dice::new(seed), ways, flights, line_count, broken, batch_bytes })))
+    }
+
+    pub(super) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Way)) {
+        change(self.0.lock().ways.entry((from, to)).or_default());
+    }
+
+    /// Ends the connections that have something on its way.
+    pub(super) fn reset(&self) {
+        let lost = std::mem::take(&mut self.0.lock().flights);
+        self.0.lock().broken.extend(lost.iter().map(|flight| flight.line.number));
+    }
+
+    /// The bytes of all batches that were sent.
+    pub(super) fn batch_bytes(&self) -> u64 {
+        self.0.lock().batch_bytes
+    }
+
+    pub(super) fn arrivals(&self, now: Duration) -> Vec<Load> {
+        let State { now: known, ways, flights, .. } = &mut *self.0.lock();
+        *known = now;
+        let is_due = |Flight { line, .. }: &mut Flight| {
+            line.last_due <= now && !ways.get(&(line.from, line.to)).is_some_and(|way| way.is_cut)
+        };
+        flights.extract_if(.., is_due).map(|flight| flight.load).collect()
+    }
+
+    fn line(&self, from: usize, to: usize) -> Line {
+        let mut state = self.0.lock();
+        state.line_count += 1;
+        Line { number: state.line_count, from, to, last_due: Duration::ZERO }
+    }
+
+    /// Returns false if the line is broken.
+    fn send(&self, line: &mut Line, batch_bytes: usize, load: Load) -> bool {
+        let mut state = self.0.lock();
+        if state.broken.contains(&line.number) {
+            return false;
+        }
+        let way = state.ways.get(&(line.from, line.to)).copied().unwrap_or_default();
+        let delay = Duration::from_millis(state.dice.below(way.delay_max_ms + 1));
+        line.last_due =
+            line.last_due.max(state.now + delay) + way.byte_time * u32::try_from(batch_bytes).expect("it is small");
+        state.batch_bytes += batch_bytes as u64;
+        state.flights.push(Flight { line: *line, load });
+        true
+    }
+
+    /// Sends an item to the receiver of a channel.
+    fn pass_on<T: Send + 'static>(
+        &self,
+        line: &mut Line,
+        bytes: usize,
+        item: T,
+        to: &mpsc::UnboundedSender<T>,
+    ) -> bool {
+        let to = to.clone();
+        !to.is_closed() && self.send(line, bytes, Load::Data(Box::new(move || drop(to.send(item)))))
+    }
+}
+
+impl fmt::Debug for WideArea {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WideArea").finish_non_exhaustive()
+    }
+}
+
+/// The address that a server advertises.
+pub(super) fn address(site: usize, server: u64) -> String {
+    format!("{}:{server}", super::name_of(site))
+}
+
+/// The way of a cluster into the network.
+#[derive(Clone, Debug)]
+pub(super) struct Gateway {
+    pub(super) area: Arc<WideArea>,
+    pub(super) site: usize,
+}
+
+impl Dialer for Gateway {
+    fn dial(&self, address: &str) -> Arc<dyn SourceServer> {
+        let (site, server) = address.trim_start_matches("site-").split_once(':').expect("it is a simulated address");
+        let (site, server) = (site.parse().expect("it is a number"), server.parse().expect("it is a number"));
+        Arc::new(FarServer { near: self.clone(), site, server })
+    }
+}
+
+#[derive(Debug)]
+struct FarServer {
+    near: Gateway,
+    site: usize,
+    server: u64,
+}
+
+fn status_of(error: LinkError) -> Status {
+    match error {
+        LinkError::Refused(reason) => Status::failed_precondition(reason),
+        error => Status::unavailable(error.to_string()),
+    }
+}
+
+impl FarServer {
+    /// Begins a task there, which gets the line back. Returns the line to it.
+    fn call<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        serve: impl FnOnce(Client, Line) -> F + Send + 'static,
+    ) -> Line {
+        let Self { near: Gateway { area, site: near }, site, server } = self;
+        let (mut out, back) = (area.line(*near, *site), area.line(*site, *near));
+        let serve = Box::new(move |client| serve(client, back).boxed());
+        area.send(&mut out, 0, Load::Call { site: *site, server: *server, serve });
+        out
+    }
+
+    fn ask<T: Send + 'static, F>(&self, serve: impl FnOnce(Client) -> F + Send + 'static) -> Answer<T>
+    where
+        F: Future<Output = Result<T, LinkError>> + Send + 'static,
+    {
+        let ((reply, answer), area) = (oneshot::channel(), Arc::clone(&self.near.area));
+        self.call(|client, mut back| async move {
+            let outcome = serve(client).await.map_err(status_of);
+            area.send(&mut back, 0, Load::Data(Box::new(move || drop(reply.send(outcome)))));
+        });
+        answer.map(|answer| answer.unwrap_or_else(|_| Err(Status::unavailable("the connection is lost")))).boxed()
+    }
+}
+
+impl SourceServer for FarServer {
+    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription> {
+        self.ask(|it| async move { it.links.describe(&it.caller, &request) })
+    }
+
+    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse> {
+        self.ask(|it| async move { it.links.positions(&it.caller, request).await })
+    }
+
+    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse> {
+        self.ask(|it| async move { Ok(DemoteResponse { generation: it.links.demote(request).await? }) })
+    }
+
+    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse> {
+        self.ask(|it| async move { it.links.return_strays(request).await.map(|()| ChangeLinkResponse::default()) })
+    }
+
+    fn copy(&self, mut requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces> {
+        let ((to_source, mut arrived), (to_caller, mut pieces)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (area, far_area) = (Arc::clone(&self.near.area), Arc::clone(&self.near.area));
+        let mut out = self.call(|Client { links, caller, .. }, mut back| async move {
+            let (answers, mut sent) = mpsc::channel(1);
+            let copying = links.copy(caller, poll_fn(move |context| arrived.poll_recv(context)), answers);
+            let sending = async {
+                while let Some(piece) = sent.recv().await
+                    && far_area.pass_on(&mut back, piece.as_ref().map_or(0, |it| it.batches.len()), piece, &to_caller)
+                {
+                }
+            };
+            tokio::select! {
+                _ = copying => {}
+                () = sending => {}
+            }
+        });
+        tokio::spawn(async move {
+            while let Some(request) = requests.next().await
+                && area.pass_on(&mut out, 0, Ok(request), &to_source)
+            {}
+        });
+        std::future::ready(Ok(poll_fn(move |context| pieces.poll_recv(context)).boxed())).boxed()
+    }
+}

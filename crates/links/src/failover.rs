@@ -61,13 +61,18 @@ impl Links {
         // A source that does not answer would leave this stream in the switch until it does.
         let described = self.describe_source(&link, &source.stream).await?;
         let theirs = described.streams.iter().find(|it| it.identity == source.identity);
-        let generation = theirs.ok_or_else(|| refused("its source is gone: see `links takeover`"))?.generation;
+        let theirs = theirs.ok_or_else(|| refused("its source is gone: see `links takeover`"))?;
+        if !theirs.source_cluster.is_empty() {
+            return Err(refused(
+                "its source is a mirror, too: a switch takes the place of the cluster that is writable",
+            ));
+        }
         let until = self.here().now().plus(within.min(SWITCH_TIME_MAX)).as_nanos();
         let changed = self.change_stream(stream.name(), |it| {
             if it.stored.handover.is_some() || it.stored.mirrored.is_none() {
                 return Err(refused("it is changing its writer already"));
             }
-            it.stored.generation = it.stored.generation.max(generation);
+            it.stored.generation = it.stored.generation.max(theirs.generation);
             roles::begin(&mut it.stored, Handover::SwitchesUntil(until));
             Ok(())
         });
@@ -148,6 +153,9 @@ impl Links {
             )]);
         }
         self.save_strays(stream).await?;
+        if self.stream(name).is_none_or(|it| it.stored.mirrored.is_none() || it.stored.handover.is_some()) {
+            return Err(refused("it has begun to change its writer"));
+        }
         self.here().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
         let options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
         let created = self.create_mirror(name, Chosen { cluster: &cluster, stream: theirs, options: &options }).await;

@@ -3,7 +3,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `rules` | marks, credit, conflicts, positions, settings and roles; no I/O |
+//! | `rules` | marks, gaps, credit, conflicts, positions, settings and roles; no I/O |
 //! | `stored` | links and linked streams in the metadata |
 //! | `own_log` | reads of a partition that is led here |
 //! | `source` | what a server answers to the links of other clusters |

@@ -98,7 +98,6 @@ impl Steward {
             self.followed = self.of_streams.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
         self.of_streams.iter().for_each(|(name, trouble)| findings.add(name, trouble.clone()));
-        self.inherit_gaps(streams).await?;
         self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(|Trouble { state, detail }| {
             state.because(format_args!("the positions of groups are not copied: {detail}"))
         })?;
@@ -108,7 +107,10 @@ impl Steward {
     async fn describe(&mut self, streams: &[Stream]) -> Result<(), Trouble> {
         let stored = &self.link.stored;
         let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
-        let names = streams.iter().flat_map(|it| it.sources_in(&stored.cluster_id)).map(|it| &it.stream);
+        let names = streams
+            .iter()
+            .flat_map(|it| it.sources_in(&stored.cluster_id).chain(&it.stored.rival))
+            .map(|it| &it.stream);
         let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
         let is_known =
             self.asked.as_ref().is_some_and(|(asked, at)| *asked == patterns && at.elapsed() < DESCRIPTION_AGE_MAX);

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use liftbridge_broker::{AgreedStream, LinkError};
 use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, LinkedPartition};
-use liftbridge_proto::v1::{PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
+use liftbridge_proto::v1::{Gap, PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
 use liftbridge_types::{Offset, PartitionId, SettingOverrides};
 use prost::Message;
 
 use crate::Links;
+use crate::rules::gaps;
 
 /// How often a change is made anew because another one came first.
 const TRIES_MAX: usize = 8;
@@ -35,7 +36,7 @@ pub(crate) struct Stream {
 pub(crate) struct Notes {
     version: u64,
     pub(crate) stored: StoredPartition,
-    pub(crate) gaps: Vec<Range<Offset>>,
+    pub(crate) gaps: Vec<Gap>,
 }
 
 /// The metadata has checksums, and only this crate writes the values.
@@ -75,6 +76,28 @@ impl Stream {
 }
 
 impl Notes {
+    /// The broker reads the offsets of the gaps, so those are not in the value.
+    fn of(partition: &LinkedPartition) -> Self {
+        let stored: StoredPartition = value_of(&partition.entry);
+        let times = stored.gap_times.iter().copied().chain(std::iter::repeat(0));
+        let gaps =
+            partition.gaps.iter().zip(times).map(|(it, time)| Gap { start: it.start.get(), end: it.end.get(), time });
+        Self { version: partition.entry.version, gaps: gaps.collect(), stored }
+    }
+
+    fn into_entry(mut self) -> LinkedPartition {
+        self.stored.gap_times = self.gaps.iter().map(|gap| gap.time).collect();
+        LinkedPartition {
+            entry: entry_of(self.version, &self.stored),
+            gaps: self.gaps.iter().map(gaps::offsets).collect(),
+        }
+    }
+
+    /// Keeps the strays of earlier rejoins. The others are part of this log's own line.
+    pub(crate) fn keep_strays_in_gaps(&mut self) {
+        self.stored.strays.retain(|it| gaps::covers(&self.gaps, &(Offset::new(it.start)..Offset::new(it.end))));
+    }
+
     pub(crate) fn feed(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
         self.stored.feeds.iter().find(|it| (it.identity, it.partition) == (identity, partition))
     }
@@ -132,13 +155,14 @@ impl Links {
     pub(crate) fn notes(&self, stream: &Stream, partition: PartitionId) -> Notes {
         self.here().state(|state| {
             let found = state.links().streams.get(stream.name()).and_then(|it| it.partitions.get(&partition));
-            let notes = |it: &LinkedPartition| Notes {
-                version: it.entry.version,
-                stored: value_of(&it.entry),
-                gaps: it.gaps.clone(),
-            };
-            found.map(notes).unwrap_or_default()
+            found.map(Notes::of).unwrap_or_default()
         })
+    }
+
+    /// Whether a gap begins at one of these offsets, or reaches them. This is asked for each piece, so it decodes nothing.
+    pub(crate) fn has_gap_in(&self, stream: &Stream, partition: PartitionId, offsets: &Range<Offset>) -> bool {
+        let touches = |gap: &Range<Offset>| gap.start < offsets.end && offsets.start <= gap.end;
+        self.here().state(|state| state.links().gaps(stream.name(), partition).iter().any(touches))
     }
 
     /// Stores a link. One that is all defaults is removed.
@@ -198,8 +222,8 @@ impl Links {
             if notes == before {
                 return Ok(());
             }
-            let changed = LinkedPartition { entry: entry_of(notes.version, &notes.stored), gaps: notes.gaps };
-            let command = ChangeLinked { partitions: vec![(partition, changed)], ..stream.change() };
+
+            let command = ChangeLinked { partitions: vec![(partition, notes.into_entry())], ..stream.change() };
             match self.here().commit(LinkCommand::Change(command)).await {
                 Err(LinkError::Stale) => {}
                 stored => return stored,

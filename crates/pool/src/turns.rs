@@ -10,10 +10,12 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use parking_lot::Mutex;
+// It stands still in the simulator, whose runs must not depend on the speed of the machine.
+use tokio::time::Instant;
 
 /// The slice of a lane on each processor while other lanes are in use, and while it is alone.
 const SHARED_SLICE: Duration = Duration::from_micros(250);
@@ -262,7 +264,7 @@ mod tests {
     /// Starts tasks that each use a whole slice, and count themselves.
     fn crowd(turns: &Turns, count: usize, done: &Arc<AtomicUsize>) -> JoinSet<()> {
         let task = |done: Arc<AtomicUsize>| async move {
-            let began = Instant::now();
+            let began = std::time::Instant::now();
             while began.elapsed() < SHARED_SLICE {}
             done.fetch_add(1, Relaxed);
         };

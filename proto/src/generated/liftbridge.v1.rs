@@ -17402,7 +17402,7 @@ pub struct CopyRequest {
     #[prost(uint64, repeated, tag = "5")]
     pub stops: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyWant {
     /// The caller's number for it. None is used twice in a call.
     #[prost(uint64, tag = "1")]
@@ -17427,10 +17427,25 @@ pub struct CopyWant {
     /// Begin at the start of the log, and not at `next`.
     #[prost(bool, tag = "9")]
     pub from_start: bool,
-    /// From a former source that has copied nothing yet: the generation in which it took publishers. What it has behind
-    /// the point of a later takeover was never copied, whatever the mark says.
-    #[prost(uint64, optional, tag = "10")]
-    pub source_in: ::core::option::Option<u64>,
+    /// The gaps that begin before `next`, from a mirror that knows them.
+    #[prost(message, optional, tag = "11")]
+    pub gaps: ::core::option::Option<Gaps>,
+}
+/// The offsets that a takeover has skipped. Two logs of one stream are the same up to the first gap that only one has.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Gap {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
+    /// When it was made. That tells two takeovers at the same offset apart.
+    #[prost(int64, tag = "3")]
+    pub time: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Gaps {
+    #[prost(message, repeated, tag = "1")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
 }
 /// Tells one log from another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -17444,7 +17459,7 @@ pub struct CopyMark {
     pub checksum: ::core::option::Option<u32>,
 }
 /// A piece without a slot is a sign of life.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyPiece {
     #[prost(uint64, tag = "1")]
     pub slot: u64,
@@ -17470,8 +17485,11 @@ pub struct CopyPiece {
     /// Ends the slot.
     #[prost(message, optional, tag = "9")]
     pub stop: ::core::option::Option<CopyStop>,
+    /// In the first piece, and in one that reaches a gap: all gaps that begin before `next`.
+    #[prost(message, repeated, tag = "10")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyStop {
     /// `parted`, `recreated`, `source-gone`, `refused` or `waiting`.
     #[prost(string, tag = "1")]
@@ -17483,9 +17501,9 @@ pub struct CopyStop {
     pub leader: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub leader_address: ::prost::alloc::string::String,
-    /// With `parted`: the offsets that a takeover has skipped, if the caller's log ends among them.
-    #[prost(message, optional, tag = "5")]
-    pub gap: ::core::option::Option<PartitionSpan>,
+    /// With `parted`: all gaps of the source.
+    #[prost(message, repeated, tag = "6")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PositionsRequest {
@@ -17620,7 +17638,7 @@ pub struct StoredStream {
     pub merged: ::prost::alloc::vec::Vec<StoredSource>,
     #[prost(string, tag = "5")]
     pub conflicts: ::prost::alloc::string::String,
-    /// The cluster that a takeover still has to demote.
+    /// The cluster that a takeover still has to demote. In a chain, each mirror passes that on to its former source.
     #[prost(message, optional, tag = "6")]
     pub rival: ::core::option::Option<StoredSource>,
     /// Why the last switch was given up.
@@ -17641,6 +17659,15 @@ pub struct StoredStream {
     /// With `was_source`: the generation in which it took publishers.
     #[prost(uint64, tag = "15")]
     pub source_in: u64,
+    /// Whether the mirror was a restored copy before. Its log may have gaps that its partitions have not noted.
+    #[prost(bool, tag = "16")]
+    pub is_adopted: bool,
+    /// The generation of the switch for which it has stopped taking publishers. Only the end of that one opens it again.
+    #[prost(uint64, optional, tag = "17")]
+    pub demoted_in: ::core::option::Option<u64>,
+    /// The generation of the takeover that `rival` does not know of.
+    #[prost(uint64, tag = "18")]
+    pub rival_in: u64,
     #[prost(oneof = "stored_stream::Handover", tags = "7, 8, 9")]
     pub handover: ::core::option::Option<stored_stream::Handover>,
 }
@@ -17692,12 +17719,15 @@ pub struct StoredPartition {
     /// The generation of the takeover that the newest gap belongs to.
     #[prost(uint64, tag = "5")]
     pub gap_of: u64,
-    /// The end of the newest strays, also after they were published.
-    #[prost(uint64, tag = "6")]
-    pub strays_end: u64,
-    /// The `source_in` of its stream, once the new source has agreed with this log.
-    #[prost(uint64, optional, tag = "7")]
-    pub rejoined_after: ::core::option::Option<u64>,
+    /// The times of the partition's gaps.
+    #[prost(int64, repeated, tag = "8")]
+    pub gap_times: ::prost::alloc::vec::Vec<i64>,
+    /// The offsets in which strays were last listed. So published ones are not listed again.
+    #[prost(message, optional, tag = "9")]
+    pub parted: ::core::option::Option<PartitionSpan>,
+    /// For an adopted mirror: whether it has the gaps of its source.
+    #[prost(bool, tag = "10")]
+    pub knows_gaps: bool,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]

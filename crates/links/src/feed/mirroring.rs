@@ -6,14 +6,15 @@ use std::ops::Range;
 use liftbridge_broker::{CheckedBatch, Copier, LedPartition};
 use liftbridge_commitlog::{Batch, EncodedBatch};
 use liftbridge_metadata_raft::{Command, PartitionName, TrimPartition};
-use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant};
+use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
 use liftbridge_types::{Offset, Timestamp};
 
 use super::{Feed, Job, not_stored, settled_end, unusable};
 use crate::call::{Delivery, Slot};
 use crate::own_log::mark_before;
-use crate::stored::span;
-use crate::trouble::{State, Trouble};
+use crate::rules::gaps;
+use crate::stored::{Notes, span};
+use crate::trouble::{State, Trouble, waiting};
 
 /// The most offsets of one empty batch.
 const GAP_OFFSETS_MAX: u32 = 1 << 30;
@@ -30,6 +31,7 @@ impl Feed {
             let (copier, mut pending) = (self.copier().await?, Vec::new());
             for delivery in &round.deliveries {
                 let (batches, next) = (self.batches_of(delivery, end)?, Offset::new(delivery.piece.next));
+                self.note_gaps(&delivery.piece).await?;
                 if batches.is_empty() && next > end {
                     self.store(&copier, &mut pending).await?;
                     self.pass_lost(led, &copier, end..next).await?;
@@ -48,36 +50,43 @@ impl Feed {
 
     /// Finds the place in the source at which this log goes on.
     async fn open_at(&self, led: &LedPartition, end: Offset) -> Result<(Slot, Delivery), Trouble> {
-        let (partition, own) = (self.assigned.partition, &self.stream.stored);
-        let notes = self.links.notes(&self.stream, partition);
-        let source_in = Some(own.source_in).filter(|it| own.was_source && notes.stored.rejoined_after != Some(*it));
-        let want = CopyWant { mark: self.mark_for_source(led, end).await?, source_in, ..self.want(end) };
-        let is_first_contact = want.from_start;
-        let opened = match self.open(want).await {
-            Ok(opened) => Ok(opened),
-            Err(stop) => self.rejoin(led, end, stop).await,
-        };
-        match (&opened, source_in, notes.gaps.last()) {
-            (Ok((_, first)), ..) if is_first_contact => self.begin_at(Offset::new(first.piece.start)).await?,
-            (Ok(_), Some(_), _) => {
-                self.links.note(&self.stream, partition, |it| it.stored.rejoined_after = source_in).await?
-            }
-            // Two clusters have taken over, and this one has given way.
-            (Err(trouble), Some(_), Some(gap)) if trouble.state == State::Parted => {
-                self.note_strays(gap.end..end).await?
-            }
-            _ => {}
+        let (partition, want) = (self.assigned.partition, self.want(end));
+        let (notes, is_first_contact) = (self.links.notes(&self.stream, partition), want.from_start);
+        let (own, is_adopted) = (gaps::before(&notes.gaps, end), self.stream.stored.is_adopted);
+        let gaps = (!is_adopted || notes.stored.knows_gaps).then(|| Gaps { gaps: own.clone() });
+        let (slot, first) =
+            match self.open(CopyWant { mark: self.mark_for_source(led, end).await?, gaps, ..want }).await {
+                Err(stop) if State::named(&stop.state) == State::Parted => self.rejoin(led, end, &own, stop).await?,
+                opened => opened?,
+            };
+        let agree = |it: &mut Notes| (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
+        self.links.note(&self.stream, partition, agree).await?;
+        if is_first_contact {
+            self.begin_at(Offset::new(first.piece.start)).await?;
         }
-        opened
+        Ok((slot, first))
     }
 
-    /// The time of a missed range is not the source's, so it proves nothing.
+    /// A gap may have strays, and the time of a missed range is not the source's. So neither proves anything.
     async fn mark_for_source(&self, led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, Trouble> {
-        if self.notes().missed.iter().any(|missed| missed.end == end.get()) {
-            Ok(None)
-        } else {
-            mark_before(led, end).await
+        let gaps = self.links.notes(&self.stream, self.assigned.partition).gaps;
+        let is_in_gap = end.previous().is_some_and(|last| gaps::covers(&gaps, &(last..end)));
+        if is_in_gap || self.notes().missed.iter().any(|missed| missed.end == end.get()) {
+            return Ok(None);
         }
+        mark_before(led, end).await
+    }
+
+    /// Notes the gaps that a piece reaches, before it is stored.
+    async fn note_gaps(&self, piece: &CopyPiece) -> Result<(), Trouble> {
+        if piece.gaps.is_empty() {
+            return Ok(());
+        }
+        let known = self.links.notes(&self.stream, self.assigned.partition).gaps;
+        if gaps::fork(&known, &piece.gaps, Offset::new(piece.start)).is_some() {
+            return Err(waiting("the source has rejoined another cluster"));
+        }
+        Ok(self.links.note(&self.stream, self.assigned.partition, |it| it.gaps.clone_from(&piece.gaps)).await?)
     }
 
     async fn store(&self, copier: &Copier, pending: &mut Vec<(&Delivery, Vec<Batch>)>) -> Result<(), Trouble> {
@@ -117,39 +126,35 @@ impl Feed {
         Ok(self.links.note(&self.stream, self.assigned.partition, |it| it.stored.ready_in = generation).await?)
     }
 
-    /// This log may end among the offsets that a takeover has skipped. Then it has strays, and can go on behind them.
-    async fn rejoin(&self, led: &LedPartition, end: Offset, stop: CopyStop) -> Result<(Slot, Delivery), Trouble> {
-        let partition = self.assigned.partition;
-        let Some(gap) = stop.gap.map(|gap| Offset::new(gap.start)..Offset::new(gap.end)).filter(|gap| gap.start < end)
-        else {
-            return Err(stop.into());
-        };
-        if self.links.notes(&self.stream, partition).gaps.contains(&gap) {
-            return Err(stop.into());
+    /// Lists the strays of a log that has parted by a takeover. It goes on if they all lie in one gap of the source.
+    async fn rejoin(
+        &self,
+        led: &LedPartition,
+        end: Offset,
+        own: &[Gap],
+        stop: CopyStop,
+    ) -> Result<(Slot, Delivery), Trouble> {
+        let (partition, theirs) = (self.assigned.partition, gaps::before(&stop.gaps, end));
+        let Some(parted) = gaps::fork(own, &theirs, end).map(|fork| fork..end) else { return Err(stop.into()) };
+        let strays = gaps::strays(own, &parted);
+        let noted = self.links.note(&self.stream, partition, |notes| {
+            if notes.stored.parted.replace(span(partition, &parted)) != Some(span(partition, &parted)) {
+                notes.keep_strays_in_gaps();
+                notes.stored.strays.extend(strays.iter().map(|it| span(partition, it)));
+            }
+        });
+        noted.await?;
+        if !gaps::covers(&theirs, &parted) {
+            return Err(State::Parted.because(format_args!(
+                "partition {partition} has strays outside of the offsets that the takeover has skipped"
+            )));
         }
-        let want = CopyWant { mark: self.mark_for_source(led, gap.start).await?, ..self.want(end.min(gap.end)) };
-        let opened = self.open(CopyWant { from_start: false, ..want }).await?;
-        self.note_strays(gap.start..end).await?;
-        if end > gap.end {
-            return Err(State::Parted
-                .because(format_args!("partition {partition} has more strays than the takeover has skipped")));
-        }
-        if self.links.here().applied(&self.stream.agreed.overrides).compact_enabled {
+        if !strays.is_empty() && self.links.here().applied(&self.stream.agreed.overrides).compact_enabled {
             return Err(State::Parted
                 .because(format_args!("the strays of partition {partition} would stay as values of their keys")));
         }
-        Ok(opened)
-    }
-
-    async fn note_strays(&self, offsets: Range<Offset>) -> Result<(), Trouble> {
-        let strays = span(self.assigned.partition, &offsets);
-        let noted = self.links.note(&self.stream, self.assigned.partition, |notes| {
-            if notes.stored.strays_end.max(strays.start) < strays.end {
-                notes.stored.strays.push(strays);
-                notes.stored.strays_end = strays.end;
-            }
-        });
-        Ok(noted.await?)
+        let (mark, gaps) = (self.mark_for_source(led, parted.start).await?, Some(Gaps { gaps: theirs }));
+        Ok(self.open(CopyWant { mark, gaps, from_start: false, ..self.want(end) }).await?)
     }
 }
 

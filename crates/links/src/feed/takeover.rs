@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use liftbridge_broker::LedPartition;
+use liftbridge_proto::v1::Gap;
 use liftbridge_types::{Offset, Timestamp};
 
 use super::mirroring::append_gap;
@@ -20,10 +21,12 @@ impl Feed {
         let (partition, end) = (self.assigned.partition, settled_end(led).await?);
         let notes = self.links.notes(&self.stream, partition);
         let is_noted = notes.stored.gap_of == generation;
-        let noted = notes.gaps.last().filter(|_| is_noted);
-        if notes.stored.ready_in != generation && noted.is_none_or(|gap| end < gap.end) {
+        let noted = notes.gaps.last().filter(|_| is_noted).copied();
+        if notes.stored.ready_in != generation && noted.is_none_or(|gap| end.get() < gap.end) {
             let known_end = Offset::new(self.notes().source_end).max(self.gauge.lock().source_end).max(end);
-            let gap = end..noted.map_or(if skipped == 0 { end } else { known_end.plus(skipped) }, |gap| gap.end);
+            let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
+            let gap =
+                noted.unwrap_or(Gap { start: end.get(), end: gap_end.get(), time: self.links.here().now().as_nanos() });
             let copied = match mark_before(led, end).await? {
                 Some(mark) => {
                     format!("copied up to {} at {}", mark.offset, shown_time(Timestamp::from_nanos(mark.time)))
@@ -36,16 +39,19 @@ impl Feed {
                 gap.end
             );
             // The note comes first. So a later leader finishes the same gap.
-            self.links
-                .note(&self.stream, partition, |notes| {
-                    notes.gaps.pop_if(|_| notes.stored.gap_of == generation);
+            let noting = self.links.note(&self.stream, partition, |notes| {
+                if std::mem::replace(&mut notes.stored.gap_of, generation) != generation {
+                    // A gap is noted before it is copied.
+                    notes.gaps.retain(|known| known.end <= end.get());
+                    notes.keep_strays_in_gaps();
                     // An empty one, too: it tells the former source where its strays begin.
-                    notes.gaps.push(gap.clone());
-                    notes.stored.gap_of = generation;
+                    notes.gaps.push(gap);
                     notes.stored.taken_over.clone_from(&found);
-                })
-                .await?;
-            append_gap(&self.copier().await?, gap, None).await?;
+                }
+            });
+            noting.await?;
+            let last = self.links.notes(&self.stream, partition).gaps.pop().unwrap_or(gap);
+            append_gap(&self.copier().await?, end..Offset::new(last.end), None).await?;
         }
         self.links.note(&self.stream, partition, |notes| notes.stored.ready_in = generation).await?;
         self.gauge.lock().on_trouble(State::TakingOver.because(""), self.links.here().now());

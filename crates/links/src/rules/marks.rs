@@ -1,7 +1,5 @@
 //! Tells whether two logs are still the same, by one offset.
 
-use std::ops::Range;
-
 use crc_fast::{CrcAlgorithm, Digest};
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_proto::v1::CopyMark;
@@ -23,18 +21,8 @@ pub(crate) fn checksum(record: &Record) -> u32 {
     u32::try_from(digest.finalize()).unwrap_or_default()
 }
 
-/// Whether a caller's mark fits this log. `own` is `None` if the log has lost that offset.
-pub(crate) fn fits(own: Option<CopyMark>, theirs: &CopyMark, gaps: &[Range<Offset>], is_compacted: bool) -> bool {
-    let offset = Offset::new(theirs.offset);
-    match gaps.iter().find(|gap| gap.contains(&offset)) {
-        // No record was ever in a gap, and a copy ends only at its end. So compaction excuses nothing there.
-        Some(gap) => own.map_or(theirs.checksum.is_none() && offset.next() == gap.end, |own| own == *theirs),
-        None => own.is_none_or(|own| agree(&own, theirs, is_compacted)),
-    }
-}
-
 /// Each side compacts by itself. That removes records, and changes the times of their offsets.
-fn agree(one: &CopyMark, other: &CopyMark, is_compacted: bool) -> bool {
+pub(crate) fn agree(one: &CopyMark, other: &CopyMark, is_compacted: bool) -> bool {
     match one.checksum.zip(other.checksum) {
         Some((own, theirs)) => own == theirs && one.time == other.time,
         None => is_compacted || one.time == other.time,

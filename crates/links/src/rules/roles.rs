@@ -14,26 +14,33 @@ pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: b
         return Err("the stream was created again there".to_owned());
     }
     if asked.opens {
+        let was_demoted = mirrors_caller && own.demoted_in.is_some_and(|switch| switch + 1 == asked.generation);
         // A source notes the generation too, in case the request that demotes it is still on its way.
-        if is_newer && (mirrors_caller || own.mirrored.is_none()) {
-            (own.generation, own.mirrored, own.handover) = (asked.generation, None, None);
+        if was_demoted || own.mirrored.is_none() {
+            own.generation = own.generation.max(asked.generation);
+            (own.mirrored, own.handover, own.demoted_in) = (None, None, None);
         }
         return Ok(());
     }
     if !is_newer {
         let reason = format!("the stream has had another switch or takeover there (generation {})", own.generation);
-        return mirrors_caller.then_some(()).ok_or(reason);
+        let is_repeated = mirrors_caller && (!asked.needs_link || own.demoted_in == Some(asked.generation));
+        return is_repeated.then_some(()).ok_or(reason);
     }
     if !own.merged.is_empty() {
         return Err("the stream has a merge there, so it cannot become a mirror".to_owned());
     }
-    if asked.needs_link && (!is_linked || own.mirrored.is_some() && !mirrors_caller) {
+    if asked.needs_link && (!is_linked || own.mirrored.is_some()) {
         return Err(match is_linked {
             true => "the stream is a mirror there, too".to_owned(),
             false => "a switch needs a link in each direction: run `links add` there".to_owned(),
         });
     }
+    if let Some(former) = own.mirrored.clone().filter(|_| !mirrors_caller) {
+        (own.rival, own.rival_in) = (Some(former), asked.generation);
+    }
     become_mirror(own, &asked.cluster_id, &asked.callers_stream, asked.generation);
+    own.demoted_in = asked.needs_link.then_some(asked.generation);
     own.own_groups.clone_from(&asked.own_groups);
     Ok(())
 }
@@ -44,12 +51,14 @@ pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &s
     }
     let options = own.mirrored.take().and_then(|before| before.options);
     let (cluster_id, stream, identity) = (cluster_id.to_owned(), stream.to_owned(), own.identity);
+    own.rival.take_if(|rival| rival.cluster_id == cluster_id);
     own.mirrored = Some(StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });
-    (own.generation, own.rival, own.handover) = (generation, None, None);
+    (own.generation, own.demoted_in, own.handover) = (generation, None, None);
 }
 
 /// Begins a switch or a takeover, or gives a switch up.
 pub(crate) fn begin(own: &mut StoredStream, handover: Handover) {
+    own.demoted_in.take_if(|_| matches!(handover, Handover::TakesOver(_)));
     (own.generation, own.handover) = (own.generation + 1, Some(handover));
     own.failed_switch.clear();
 }
@@ -59,8 +68,10 @@ pub(crate) fn open(own: &mut StoredStream) {
     let (former, handover) = (own.mirrored.take(), own.handover.take());
     let kept = former.iter().flat_map(|it| &it.options).flat_map(|it| &it.own_settings);
     own.own_settings = BTreeSet::from_iter(kept.chain(&own.own_settings).cloned()).into_iter().collect();
-    own.rival = former.filter(|_| matches!(handover, Some(Handover::TakesOver(_))));
-    own.was_source = false;
+    if matches!(handover, Some(Handover::TakesOver(_))) {
+        (own.rival, own.rival_in) = (former, own.generation);
+    }
+    (own.was_source, own.demoted_in) = (false, None);
 }
 
 /// The request that a stream sends to its source, or to the rival of its takeover.
@@ -68,7 +79,7 @@ pub(crate) fn request(own: &StoredStream, name: &str, to: &StoredSource, cluster
     DemoteRequest {
         stream: to.stream.clone(),
         identity: to.identity,
-        generation: own.generation,
+        generation: if own.handover.is_some() { own.generation } else { own.rival_in },
         cluster_id,
         callers_stream: name.to_owned(),
         needs_link: matches!(own.handover, Some(Handover::SwitchesUntil(_))),
@@ -102,6 +113,40 @@ mod tests {
             (0..8_usize, any::<bool>()).prop_map(|(back, is_answered)| Step::Arrive(back, is_answered)),
         ];
         prop::collection::vec(step, 0..120)
+    }
+
+    fn mirror_of(cluster: &str) -> StoredStream {
+        let mirrored = Some(StoredSource { cluster_id: cluster.to_owned(), ..StoredSource::default() });
+        StoredStream { mirrored, ..StoredStream::default() }
+    }
+
+    fn ask(from: &StoredStream, name: &str, to: &mut StoredStream) -> Result<(), String> {
+        demote(to, &request(from, "orders", &StoredSource::default(), name.to_owned()), true)
+    }
+
+    #[test]
+    fn a_switch_that_is_given_up_opens_only_the_cluster_that_has_all_messages() {
+        let (mut eu, mut us) = (StoredStream::default(), mirror_of("eu"));
+        begin(&mut us, Handover::SwitchesUntil(0));
+        ask(&us, "us", &mut eu).unwrap();
+        begin(&mut eu, Handover::SwitchesUntil(0));
+        ask(&eu, "eu", &mut us).unwrap_err();
+        for cluster in [&mut eu, &mut us] {
+            begin(cluster, Handover::GivesUp(String::new()));
+        }
+        ask(&eu, "eu", &mut us).and_then(|()| ask(&us, "us", &mut eu)).unwrap();
+        assert_eq!([eu.mirrored.is_some(), us.mirrored.is_some()], [false, true]);
+    }
+
+    #[test]
+    fn a_takeover_at_the_end_of_a_chain_reaches_the_writer() {
+        let (mut first, mut second, mut third) = (StoredStream::default(), mirror_of("first"), mirror_of("second"));
+        begin(&mut third, Handover::TakesOver(1));
+        open(&mut third);
+        ask(&third, "third", &mut second).unwrap();
+        assert_eq!(second.rival.as_ref().unwrap().cluster_id, "first");
+        ask(&second, "second", &mut first).unwrap();
+        assert_eq!((first.mirrored.unwrap().cluster_id.as_str(), first.generation), ("second", 1));
     }
 
     proptest! {

@@ -22,8 +22,8 @@ use tonic::Status;
 use crate::Links;
 use crate::own_log::{ARCHIVE_PATIENCE, READ_BYTES_MAX, mark_at, new_reader};
 use crate::remote::another_cluster;
-use crate::rules::marks;
-use crate::stored::{Notes, Stream, span};
+use crate::rules::{gaps, marks};
+use crate::stored::Stream;
 use crate::trouble::{State, Trouble, waiting};
 
 const SIGN_INTERVAL: Duration = Duration::from_secs(10);
@@ -171,29 +171,30 @@ impl Sender {
     /// Holds the caller's log against this one. Returns where the copy goes on.
     async fn compare(&self, want: &CopyWant, stream: &Stream, led: &LedPartition) -> Result<Offset, CopyStop> {
         let (next, status) = (Offset::new(want.next), led.status());
+        let (partition, applied) = (led.id().1, self.links.here().applied(&stream.agreed.overrides));
+        let gaps = self.links.notes(stream, partition).gaps;
+        let parted = |detail: String| CopyStop { gaps: gaps.clone(), ..State::Parted.because(detail).into() };
+        let differs =
+            || parted(format!("the source has other messages in partition {partition}, before offset {next}"));
+        if want.gaps.as_ref().is_some_and(|theirs| gaps::fork(&gaps, &theirs.gaps, next.min(status.log_end)).is_some())
+        {
+            return Err(differs());
+        }
         let is_shorter = next > status.log_end && led.has_more(next).await == Err(ReadFailure::OutOfRange);
-        if next > led.readable_end() && (!is_shorter || stream.stored.mirrored.is_some()) {
+        if is_shorter && stream.stored.mirrored.is_none() {
+            return Err(parted(format!(
+                "partition {partition} ends at {} in the source, before offset {next}",
+                status.log_end
+            )));
+        }
+        if next > led.readable_end() {
             return Err(waiting("the source is behind this cluster").into());
         }
-        let (partition, is_compacted) =
-            (led.id().1, self.links.here().applied(&stream.agreed.overrides).compact_enabled);
-        let Notes { gaps, stored, .. } = self.links.notes(stream, partition);
-        let was_taken_over = want.source_in.is_some_and(|generation| generation < stored.gap_of);
-        let has_strays = was_taken_over && gaps.last().is_some_and(|gap| gap.start < next);
-        let agrees = match want.mark {
-            _ if is_shorter || has_strays => false,
-            Some(theirs) => marks::fits(mark_at(led, Offset::new(theirs.offset)).await?, &theirs, &gaps, is_compacted),
-            None => true,
-        };
-        if agrees {
-            return Ok(next);
+        let Some(theirs) = want.mark else { return Ok(next) };
+        match mark_at(led, Offset::new(theirs.offset)).await? {
+            Some(own) if !marks::agree(&own, &theirs, applied.compact_enabled) => Err(differs()),
+            _ => Ok(next),
         }
-        let detail = match is_shorter {
-            true => format!("partition {partition} ends at {} in the source, before offset {next}", status.log_end),
-            false => format!("the source has other messages in partition {partition}, before offset {next}"),
-        };
-        let gap = gaps.iter().rfind(|gap| gap.start < next).map(|gap| span(partition, gap));
-        Err(CopyStop { gap, ..State::Parted.because(detail).into() })
     }
 
     fn piece(
@@ -207,9 +208,14 @@ impl Sender {
         let refuses = stream.stored.mirrored.is_some() && self.links.here().version() >= stream.version;
         let (status, end) = (led.status(), led.readable_end());
         let is_final = refuses && stream.stored.handover.is_none() && end == status.log_end && led.is_still_led();
+        // The gaps come before their offsets do. So a mirror has always noted those that it has copied.
+        let mut gaps = Vec::new();
+        if !want.is_merge && (offsets.is_empty() || self.links.has_gap_in(stream, led.id().1, &offsets)) {
+            gaps = gaps::before(&self.links.notes(stream, led.id().1).gaps, offsets.end);
+        }
         let (start, next, final_in) =
             (offsets.start.get(), offsets.end.get(), is_final.then_some(stream.stored.generation));
-        CopyPiece { slot: want.slot, start, next, end: end.get(), final_in, ..CopyPiece::default() }
+        CopyPiece { slot: want.slot, start, next, end: end.get(), final_in, gaps, ..CopyPiece::default() }
     }
 
     async fn send_plain(&self, piece: CopyPiece) -> Result<(), CopyStop> {

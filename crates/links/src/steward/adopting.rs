@@ -90,6 +90,7 @@ impl Links {
         {
             return Err(refused("this cluster is its source: see `links switch` and `links rejoin`"));
         }
+        own.stored.is_adopted |= own.version == 0;
         own.stored.mirrored = Some(chosen.source());
         self.put_stream(&own, SettingOverrides::default()).await
     }

@@ -1,12 +1,10 @@
 //! Keeps linked streams in line with their sources: new streams, partitions, settings, and the gaps of takeovers.
 
-use std::collections::BTreeSet;
-
 use liftbridge_broker::LinkError;
 use liftbridge_metadata_raft::{AddPartitions, Command};
 use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{Offset, PartitionId, SettingOverrides, matches_name};
+use liftbridge_types::{SettingOverrides, matches_name};
 
 use super::Steward;
 use super::adopting::Chosen;
@@ -117,38 +115,6 @@ impl Steward {
             Ok::<_, LinkError>(())
         });
         Ok(changed.await.map(drop)?)
-    }
-
-    /// A mirror has the gaps of its source, once it has copied them. They are no lag here either.
-    pub(super) async fn inherit_gaps(&self, streams: &[Stream]) -> Result<(), Trouble> {
-        for (own, source) in streams.iter().filter_map(|own| Some((own, self.source_of(own)?))) {
-            let gaps = source
-                .gaps
-                .iter()
-                .filter_map(|it| Some((PartitionId::new(it.partition)?, Offset::new(it.start)..Offset::new(it.end))));
-            let new =
-                Vec::from_iter(gaps.filter(|(partition, gap)| {
-                    !gap.is_empty() && !self.links.notes(own, *partition).gaps.contains(gap)
-                }));
-            if new.is_empty() {
-                continue;
-            }
-            let logs =
-                self.links.here().committed(BTreeSet::from_iter(new.iter().map(|(id, _)| (own.agreed.id, *id)))).await;
-            for (partition, gap) in new {
-                // A log with more strays than the gap has offsets has not copied it.
-                let is_stray = self.links.notes(own, partition).stored.strays_end > gap.end.get();
-                if !is_stray && logs.iter().any(|((_, id), log)| *id == partition && log.end >= gap.end) {
-                    let noted = self.links.note(own, partition, |notes| {
-                        notes.gaps.retain(|known| known.end <= gap.start || known.start >= gap.end);
-                        notes.gaps.push(gap.clone());
-                        notes.gaps.sort_by_key(|gap| gap.start);
-                    });
-                    noted.await?;
-                }
-            }
-        }
-        Ok(())
     }
 }
 

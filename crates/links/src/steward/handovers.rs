@@ -49,7 +49,7 @@ impl Links {
         let all = self.all_positions(&[stream.name().to_owned()].into()).await?;
         let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
         let empty_ends = self.here().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
-            Some((id.get(), kafka_offset(log.end)..kafka_offset(self.notes(stream, id).gaps.last()?.start)))
+            Some((id.get(), kafka_offset(log.end)..self.notes(stream, id).gaps.last()?.start.cast_signed()))
         });
         let empty_ends = BTreeMap::from_iter(empty_ends);
         for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
@@ -111,8 +111,10 @@ impl Steward {
         let Some(other) = other.filter(|it| it.cluster_id == self.link.stored.cluster_id) else { return Ok(()) };
         let request = roles::request(own, stream.name(), other, links.broker.cluster_id());
         let answer = self.remote.ask(|it| it.demote(request)).await;
-        let mirrors_this =
-            self.described(&other.stream).is_some_and(|it| it.source_cluster == links.broker.cluster_id());
+        let described = self.described(&other.stream);
+        let mirrors_this = described.is_some_and(|it| it.source_cluster == links.broker.cluster_id());
+        // A mirror only passes a takeover on. The writer is the one to show that it has a rival.
+        let is_outdated = own.mirrored.is_some() && described.is_some_and(|it| it.generation >= own.rival_in);
         match (&own.handover, answer) {
             (_, Err(trouble)) if trouble.state == State::Waiting => return Err(trouble),
             (Some(Handover::SwitchesUntil(_)), Ok(_)) => drop(self.demoted.insert(stream.agreed.id, own.generation)),
@@ -123,7 +125,7 @@ impl Steward {
                     .go_on(stream, |it| (it.stored.handover, it.stored.failed_switch) = (None, reason.clone()))
                     .await?;
             }
-            (_, Err(trouble)) if !mirrors_this => return Err(State::TwoWriters.because(trouble.detail)),
+            (_, Err(trouble)) if !mirrors_this && !is_outdated => return Err(State::TwoWriters.because(trouble.detail)),
             _ => links.go_on(stream, |it| it.stored.rival = None).await?,
         }
         Ok(())

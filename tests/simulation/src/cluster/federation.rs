@@ -28,6 +28,7 @@ use self::plan::{Kind, Plan};
 use self::site::Site;
 use self::wide_area::{Load, WideArea, address};
 use super::process::Client;
+use super::replica::Replica;
 use super::run::Simulated;
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -197,7 +198,9 @@ impl Federation {
                 rows.map(|row| format!("{}/{} {} {} {:?}", row.link, row.stream, row.state, row.detail, row.notes)),
             );
             let id = site.state.as_ref().map(ClusterState::cluster_id);
-            format!("site {} {id:?}: {rows:?}\n  {:?}\n  {:?}", site.index, site.stored(), site.notes())
+            let leaders =
+                Vec::from_iter(site.leaders().filter(|it| it.target().name.as_str() == STREAM).map(Replica::shown));
+            format!("site {} {id:?}: {rows:?}\n  {leaders:?}\n  {:?}\n  {:?}", site.index, site.stored(), site.notes())
         });
         Vec::from_iter(shown).join("\n")
     }

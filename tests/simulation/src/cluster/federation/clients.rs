@@ -8,7 +8,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{CursorName, KafkaMove, MoveKafkaGroup, PositionKind, Positions, SetCursor};
 use liftbridge_proto::v1::LinkedStreamStatus;
 use liftbridge_transactions::{Dialect, LastMessage, Outcome};
-use liftbridge_types::{Offset, PartitionId, Sequence, Stamp};
+use liftbridge_types::{Offset, PartitionId, Sequence, Stamp, StreamId};
 
 use super::{Federation, STREAM};
 use crate::cluster::parcel::{Encoding, Parcel};
@@ -41,7 +41,7 @@ pub(super) struct Reports {
     /// The highest position that any client has asked for.
     pub(super) position_max: Offset,
     /// The position that [`APART`] has committed in a mirror. `None` while that is not confirmed.
-    pub(super) apart: BTreeMap<(usize, PositionKind), Option<Offset>>,
+    pub(super) apart: BTreeMap<(usize, Option<StreamId>, PositionKind), Option<Offset>>,
     /// The positions that the servers of each cluster keep.
     pub(super) positions: BTreeMap<(usize, u64), Vec<Positions>>,
 }
@@ -80,6 +80,8 @@ impl Federation {
         let Some(stream) = self.sites[site].stream().cloned() else { return "no stream".to_owned() };
         let leads = |number: &u64| stream.partition(id).is_some_and(|it| it.leader == Some(broker(*number)));
         let server = self.sites[site].servers.keys().copied().find(leads).unwrap_or(1);
+        // A coordinator without syncs can forget that it has aborted one.
+        let is_transaction = is_transaction && !self.sites[site].servers[&server].settings.is_lossy();
         let outcome = is_transaction.then(|| if self.dice.percent(60) { Outcome::Commit } else { Outcome::Abort });
         let mut parcel = self.new_parcel(site, partition, outcome == Some(Outcome::Abort));
         if self.dice.percent(30) {
@@ -112,18 +114,19 @@ impl Federation {
         else {
             return "no message".to_owned();
         };
+        let place = (site, self.sites[site].stream().map(|stream| stream.id), kind);
         let (is_writer, mut reports) = (self.sites[site].is_writer(), self.reports.lock());
-        if !is_writer && (reports.apart.contains_key(&(site, kind)) || self.dice.percent(80)) {
+        if !is_writer && (reports.apart.contains_key(&place) || self.dice.percent(80)) {
             return "no position".to_owned();
         }
-        reports.apart.extend((!is_writer).then_some(((site, kind), None)));
+        reports.apart.extend((!is_writer).then_some((place, None)));
         reports.position_max = reports.position_max.max(offset);
         drop(reports);
         let (group, reports) =
             (if is_writer && self.dice.percent(50) { FOLLOWING } else { APART }, Arc::clone(&self.reports));
         self.serve(site, |client| async move {
             if commit(&client, kind, group, offset).await && !is_writer {
-                reports.lock().apart.insert((site, kind), Some(offset));
+                reports.lock().apart.insert(place, Some(offset));
             }
         });
         format!("commit {kind:?} `{group}` at {offset} in site {site}")

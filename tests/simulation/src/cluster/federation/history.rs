@@ -50,6 +50,8 @@ pub(super) struct Ledger {
     /// The messages that a link has listed as strays, or as missed.
     pub(super) strays: BTreeSet<u64>,
     pub(super) missed: BTreeSet<u64>,
+    /// The end of the last gap that any cluster has made, by partition.
+    pub(super) gap_ends: BTreeMap<u32, Offset>,
     copy_count: u64,
     /// Whether each cluster took publishers at the last look.
     pub(super) writers: BTreeMap<usize, bool>,
@@ -179,6 +181,8 @@ impl Federation {
     fn look_at_notes(&mut self, site: usize) {
         let (mut strays, mut missed) = (Vec::new(), Vec::new());
         for notes in self.sites[site].notes() {
+            let gap_end = self.ledger.gap_ends.entry(notes.partition).or_default();
+            *gap_end = notes.gaps.iter().map(|gap| gap.end).fold(*gap_end, Offset::max);
             let own = self.ledger.history(&self.sites[site], STREAM, notes.partition);
             strays.extend(notes.stored.strays.iter().flat_map(|span| own.in_span(span)));
             for feed in &notes.stored.feeds {

@@ -122,9 +122,9 @@ impl Federation {
                 let kept = reports.positions.iter().filter(|((of, _), _)| *of == site.index).flat_map(|(_, kept)| kept);
                 kept.into_iter().find(|it| it.kind == kind && it.name == name)
             };
-            let committed = reports.apart.get(&(mirror.index, kind)).copied().flatten().filter(|_| !stored.was_source);
-            let is_kept = self.plan.cleaning == Cleaning::Compaction || self.plan.failover() == Failover::Rivals;
-            if committed.is_some() && !is_kept && find(mirror, APART).and_then(position_of) != committed {
+            let committed =
+                reports.apart.get(&(mirror.index, mirror.stream().map(|it| it.id), kind)).copied().flatten();
+            if committed.is_some() && !stored.was_source && find(mirror, APART).and_then(position_of) != committed {
                 return Err(format!(
                     "6: site {} has {:?}, but committed {committed:?}",
                     mirror.index,

@@ -88,9 +88,7 @@ impl Federation {
         let mut others = self.sites.iter().filter(|other| other.index != site);
         let is_over =
             others.all(|it| it.stored().handover.is_none() && it.stored().generation <= own.stored().generation);
-        let mut notes = self.sites.iter().flat_map(super::site::Site::notes);
-        let has_gaps =
-            notes.all(|it| it.gaps.iter().all(|gap| self.ledger.history(own, STREAM, it.partition).end >= gap.end));
+        let has_gaps = self.ledger.gap_ends.iter().all(|(id, end)| self.ledger.history(own, STREAM, *id).end >= *end);
         // A command may still be on its way.
         is_over && has_gaps && self.now > self.taken_over_at + Duration::from_secs(8)
     }

@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
-    measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_log, measure_misbehaving, measure_nats,
-    measure_publish, measure_queues, measure_schemas, measure_stored_forms, measure_subjects, measure_versus,
+    measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log, measure_misbehaving,
+    measure_nats, measure_publish, measure_queues, measure_schemas, measure_stored_forms, measure_subjects,
+    measure_versus,
 };
 
 /// What can be measured.
@@ -42,6 +43,8 @@ enum Group {
     Idle,
     /// Three servers beside one.
     Cluster,
+    /// Mirrors and merges beside publishing, and idle mirrors.
+    Links,
     /// A user beside misbehaving clients, and the same user alone.
     Misbehaving,
     /// Publishing, reading and positions at each door, beside the build that `--other-server` names.
@@ -126,6 +129,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Nats => measure_nats(&scale)?,
                 Group::Idle => measure_idle(&scale)?,
                 Group::Cluster => measure_cluster(&scale)?,
+                Group::Links => measure_links(&scale)?,
                 Group::Misbehaving => measure_misbehaving(&scale)?,
                 Group::Builds => measure_builds(&scale, arguments.other_server.as_deref())?,
             });

@@ -428,6 +428,19 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
                 page.screenshot(path=Path(folder) / f"{place.split('?')[0]}-{scheme}.png")
 
 
+def test_the_page_of_the_cluster_shows_a_link_that_needs_attention(page, server, new_server):
+    mirror = new_server("mirror")
+    mirror.start()
+    mirror.admin("links", "add", "eu", "--servers", server.grpc)
+    mirror.admin("links", "mirror", "eu", "weather")
+    visit(page, mirror, "cluster")
+    expect(cell(page, "copying")).to_be_visible()
+    server.admin("streams", "delete", "weather", "--yes")
+    expect(page.get_by_role("row").filter(has=cell(page, "source-gone"))).to_contain_text("links takeover")
+    if folder := os.environ.get("CONSOLE_PICTURES"):
+        page.screenshot(path=Path(folder) / "links.png", full_page=True)
+
+
 def test_the_scripts_fit_their_types():
     options = "--noEmit --allowJs --checkJs --strict false --target es2023 --module es2022 --lib es2023,dom"
     run(Path(os.environ["NODE_PATH"]) / ".bin/tsc", *options.split(), PAGES / "app.js")

@@ -51,13 +51,20 @@ pub struct LinksConfig {
     pub directory: Option<PathBuf>,
     /// The most bytes that may be on their way to this server.
     pub bytes_max: u64,
+    /// The memory for the keys of all merges.
+    pub keys_bytes_max: usize,
     /// The largest message that this cluster stores.
     pub message_bytes_max: usize,
 }
 
 impl Default for LinksConfig {
     fn default() -> Self {
-        Self { directory: None, bytes_max: 256 * 1024 * 1024, message_bytes_max: 1024 * 1024 }
+        Self {
+            directory: None,
+            bytes_max: 256 * 1024 * 1024,
+            keys_bytes_max: 64 * 1024 * 1024,
+            message_bytes_max: 1024 * 1024,
+        }
     }
 }
 

@@ -405,7 +405,7 @@ fn stream_defaults(settings: &Settings) -> StreamSettings {
 
 fn links(settings: &Settings, message_bytes_max: usize) -> LinksConfig {
     let bytes_max = size(settings, "limits.links.bytes") as u64;
-    LinksConfig { directory: settings.path("links.directory"), bytes_max, message_bytes_max }
+    LinksConfig { directory: settings.path("links.directory"), bytes_max, message_bytes_max, ..LinksConfig::default() }
 }
 
 fn producers(settings: &Settings) -> ProducerLimits {

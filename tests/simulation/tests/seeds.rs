@@ -42,9 +42,9 @@ fn a_seed_is_one_run_and_another_seed_another() {
 }
 
 /// The sum of `count` seeds. They need the program `sim`, whose random bytes follow from the seed.
-fn check_clusters(first: u64, count: u64) -> Summary {
+fn check_world(world: &str, first: u64, count: u64) -> Summary {
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-    sim.args(format!("--world cluster --seed {first} --seeds {count} --steps {CLUSTER_STEPS}").split(' '));
+    sim.args(format!("--world {world} --seed {first} --seeds {count} --steps {CLUSTER_STEPS}").split(' '));
     let output = sim.output().expect("cargo has built it");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Summary::parse(&String::from_utf8_lossy(&output.stdout))
@@ -54,8 +54,8 @@ fn check_clusters(first: u64, count: u64) -> Summary {
 fn no_seed_of_a_cluster_breaks_a_rule() {
     // On one thread, this test would outlast all others.
     let half = CLUSTER_SEEDS / 2;
-    let later = std::thread::spawn(move || check_clusters(half, half));
-    let (mut sum, later) = (check_clusters(0, half), later.join().unwrap());
+    let later = std::thread::spawn(move || check_world("cluster", half, half));
+    let (mut sum, later) = (check_world("cluster", 0, half), later.join().unwrap());
     assert_ne!(sum.fingerprint, later.fingerprint, "other seeds are other runs");
     sum.add(later);
     let reached = [
@@ -105,7 +105,19 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 }
 
 #[test]
+fn no_seed_of_a_federation_breaks_a_rule() {
+    // Ten seeds in a row have all kinds of worlds.
+    let sum = check_world("federation", 20, 10);
+    for (name, least) in [("messages copied", 1000), ("switches", 2), ("takeovers", 2), ("strays", 5), ("partings", 1)]
+    {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems have another source of random bytes")]
-fn a_seed_is_one_cluster() {
-    assert_eq!(check_clusters(1, 1), check_clusters(1, 1));
+fn a_seed_is_one_run_of_whole_servers() {
+    for world in ["cluster", "federation"] {
+        assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));
+    }
 }

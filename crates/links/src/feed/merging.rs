@@ -74,7 +74,7 @@ impl Feed {
             }
             opened => opened?,
         };
-        let rivals = (conflicts != Conflicts::All).then(|| Rivals::new(own, producer, &self.links.index_count));
+        let rivals = (conflicts != Conflicts::All).then(|| Rivals::new(own, producer, &self.links));
         let next = if is_first_contact { Offset::new(first.piece.start) } else { next };
         if is_first_contact {
             self.note(|feed| (feed.has_begun, feed.passed_from, feed.passed_to) = (true, 0, next.get())).await?;

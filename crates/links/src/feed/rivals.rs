@@ -1,19 +1,18 @@
 //! The records of this log that can beat those of a merge: the ones that were stored after their origin time.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use liftbridge_broker::LedPartition;
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId, Timestamp};
 
+use crate::Links;
 use crate::own_log::{READ_BYTES_MAX, new_reader, read};
 use crate::rules::conflicts::{KeyIndex, Rival, Version};
 use crate::trouble::{Trouble, waiting};
 
-/// The memory of a server for the keys of all merges.
-const INDEX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Fewer offsets are read faster than a time is found.
 const OFFSETS_WORTH_A_SEARCH: u64 = 4096;
 
@@ -27,14 +26,14 @@ pub(super) struct Rivals<'a> {
     own: ProducerId,
     merged: ProducerId,
     reader: u64,
-    /// The indexes that share the memory.
-    count: &'a AtomicUsize,
+    /// Its indexes share the memory for keys.
+    links: &'a Links,
 }
 
 impl<'a> Rivals<'a> {
-    pub(super) fn new(own: ProducerId, merged: ProducerId, count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader(), count }
+    pub(super) fn new(own: ProducerId, merged: ProducerId, links: &'a Links) -> Self {
+        links.index_count.fetch_add(1, Ordering::Relaxed);
+        Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader(), links }
     }
 
     /// Reads what the log has new. Afterwards the index can judge `incoming`, whose first time is `since`.
@@ -44,7 +43,8 @@ impl<'a> Rivals<'a> {
         incoming: &[Batch],
         since: Timestamp,
     ) -> Result<(), Trouble> {
-        let (log_end, bytes_max) = (led.readable_end(), INDEX_BYTES_MAX / self.count.load(Ordering::Relaxed).max(1));
+        let bytes_max = self.links.config.keys_bytes_max / self.links.index_count.load(Ordering::Relaxed).max(1);
+        let log_end = led.readable_end();
         let first = async || led.first_stored_at(since).await.map_err(waiting);
         let mut next = match self.end {
             Some(end) if log_end.since(end) < OFFSETS_WORTH_A_SEARCH => end,
@@ -97,7 +97,7 @@ impl<'a> Rivals<'a> {
 
 impl Drop for Rivals<'_> {
     fn drop(&mut self) {
-        self.count.fetch_sub(1, Ordering::Relaxed);
+        self.links.index_count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -66,6 +66,7 @@ pub(super) struct Beginning {
 pub(super) struct Linked {
     pub(super) dialer: Arc<dyn Dialer>,
     pub(super) advertised: HostPort,
+    pub(super) config: LinksConfig,
 }
 
 /// What a server's clocks show.
@@ -132,7 +133,7 @@ impl Process {
         let parts = Arc::new(Parts { number, clock, outbox, peers, witness, client: Mutex::default() });
         let (tasks, (stop, stopped), of_main) = (Tasks::new(time.now), oneshot::channel(), Arc::clone(&parts));
         tasks.spawn(async move {
-            let reason = of_main.run(config, linked.map(|it| it.dialer), stopped).await.unwrap_or_else(|reason| reason);
+            let reason = of_main.run(config, linked, stopped).await.unwrap_or_else(|reason| reason);
             of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
         });
         Self { tasks, parts, holds_level, stop: Some(stop), replicas: BTreeMap::new() }
@@ -266,7 +267,7 @@ impl Parts {
     async fn run(
         &self,
         config: BrokerConfig,
-        dialer: Option<Arc<dyn Dialer>>,
+        linked: Option<Linked>,
         stopped: oneshot::Receiver<()>,
     ) -> Result<String, String> {
         let outbox = self.outbox.clone();
@@ -284,8 +285,11 @@ impl Parts {
             kafka.serve(&broker, gate.clone()).await;
             let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());
             let (broker, kafka) = (broker.clone(), Arc::new(kafka));
-            let links = Links::new(broker.clone(), LinksConfig::default(), dialer.clone());
-            dialer.map(|_| tokio::spawn(Arc::clone(&links).run()));
+            let (dialer, config) = linked.map(|it| (it.dialer, it.config)).unzip();
+            let links = Links::new(broker.clone(), config.unwrap_or_default(), dialer.clone());
+            if dialer.is_some() {
+                tokio::spawn(Arc::clone(&links).run());
+            }
             *self.client.lock() = Some(Client {
                 links,
                 probe,

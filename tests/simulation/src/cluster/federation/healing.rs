@@ -19,6 +19,13 @@ const QUIET: Duration = Duration::from_secs(12);
 impl Federation {
     pub(super) fn recover(&mut self) -> Result<(), String> {
         self.pairs().into_iter().for_each(|(from, to)| self.area.change(from, to, |way| *way = Way::default()));
+        if self.plan.has_wrong_clock {
+            let right = self.sites[0].servers[&1].clock_off;
+            self.sites
+                .iter_mut()
+                .flat_map(|site| site.servers.values_mut())
+                .for_each(|server| server.clock_off = right);
+        }
         let (end, mut quiet_since, mut helped_at) = (self.now + RECOVERY_MAX, self.now, self.now);
         while self.now < quiet_since + QUIET {
             let sent_bytes = self.area.batch_bytes();
@@ -44,6 +51,8 @@ impl Federation {
     fn help(&mut self) {
         self.apply_remedies();
         if self.plan.is_rough {
+            // A mirror that is ahead of another mirror waits until that one has passed it.
+            (0..10).for_each(|_| drop(self.publish(false)));
             self.force_elections(0);
             self.sites[0].stream().is_none().then(|| self.create_stream(0));
         }

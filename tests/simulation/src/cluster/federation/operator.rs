@@ -100,6 +100,10 @@ impl Federation {
             let change = match (row.state.as_str(), self.plan.kind) {
                 ("missed", _) | ("parted" | "recreated", Kind::Merge(_)) => Change::Accept(true),
                 ("parted" | "recreated", _) => Change::Reset(true),
+                ("clock", _) => {
+                    self.count("stops for a clock");
+                    continue;
+                }
                 _ => continue,
             };
             self.count(if row.state == "missed" { "gaps accepted" } else { "partings" });

@@ -9,6 +9,8 @@ pub(super) struct Plan {
     pub(super) partitions: u32,
     pub(super) cleaning: Cleaning,
     pub(super) stops_at_gap: bool,
+    /// Whether the clock of site 0 is too far ahead for merges, until the others are set after the last step.
+    pub(super) has_wrong_clock: bool,
     /// Whether sources lose committed messages: by forced elections, by power cuts without syncs, and because their
     /// streams are created again. Then only the logs at the end are judged.
     pub(super) is_rough: bool,
@@ -59,7 +61,8 @@ impl Plan {
             _ => Cleaning::Never,
         };
         let (sites, partitions) = (2 + dice.index(2), 1 + u32::from(dice.percent(50)));
-        Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), is_rough }
+        let has_wrong_clock = matches!(kind, Kind::Merge("latest" | "report")) && seed % 30 >= 20;
+        Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), has_wrong_clock, is_rough }
     }
 
     pub(super) fn failover(&self) -> Failover {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::SyncPolicy;
 use liftbridge_dice::Dice;
+use liftbridge_links::LinksConfig;
 use liftbridge_metadata_raft::{ClusterState, LogIndex, Stream};
 use liftbridge_proto::v1::{StoredPartition, StoredStream};
 use liftbridge_types::{HostPort, Offset};
@@ -24,12 +25,15 @@ use crate::cluster::words::Said;
 
 /// The most that the clocks of two clusters differ, in nanoseconds.
 const CLOCKS_APART_MAX: u64 = 20_000_000_000;
+/// With it, a clock is more than 30 seconds ahead of each other one.
+const CLOCK_ERROR: i64 = 55_000_000_000;
 
 pub(super) struct Site {
     pub(super) index: usize,
     pub(super) servers: BTreeMap<u64, Server>,
     network: Network,
     gateway: Gateway,
+    config: LinksConfig,
     lives: u64,
     /// The newest metadata that any of its servers has had.
     pub(super) state: Option<ClusterState>,
@@ -52,9 +56,24 @@ impl Site {
         let mut settings = Settings::roll(dice, repeating);
         settings.sync = if plan.is_rough && count == 1 && index == 0 { SyncPolicy::Never } else { SyncPolicy::Commit };
         let clock_off = (dice.below(CLOCKS_APART_MAX) >> dice.below(3).pow(3)).cast_signed();
+        let clock_off = clock_off + if plan.has_wrong_clock && index == 0 { CLOCK_ERROR } else { 0 };
+        let mut config = LinksConfig::default();
+        if dice.percent(30) {
+            // Then not even the few keys of a world fit.
+            config.keys_bytes_max = 300;
+        }
         let server = |number| (number, Server { clock_off, ..Server::new(number, dice.number(), settings) });
         let (servers, gateway) = ((1..=count).map(server).collect(), Gateway { area: Arc::clone(area), site: index });
-        Self { index, servers, network: Network::new(), gateway, lives: 0, state: None, applied: LogIndex::default() }
+        Self {
+            index,
+            servers,
+            network: Network::new(),
+            gateway,
+            config,
+            lives: 0,
+            state: None,
+            applied: LogIndex::default(),
+        }
     }
 
     pub(super) fn is_whole(&self) -> bool {
@@ -71,7 +90,8 @@ impl Site {
             let Some(server) = self.servers.get_mut(&number).filter(|it| it.process.is_none()) else { continue };
             self.lives += 1;
             let advertised = HostPort { host: name_of(self.index), port: number.try_into().expect("there are few") };
-            let linked = Some(Linked { dialer: Arc::new(self.gateway.clone()), advertised });
+            let linked =
+                Some(Linked { dialer: Arc::new(self.gateway.clone()), advertised, config: self.config.clone() });
             let (power, settings, time, life) = (server.power.clone(), server.settings, server.time(now), self.lives);
             let beginning =
                 Beginning { number, power, settings, bucket: None, join, holds_level: false, linked, life, time };

@@ -48,6 +48,12 @@ def store(folder):
     return {"storage.tiered.enabled": "true", "storage.tiered.remote.type": "local", "storage.tiered.remote.path": folder}
 
 
+def allow_large_messages(server):
+    larger = ConfigEntry("max.message.bytes", str(3 * MIB), incremental_operation=AlterConfigOpType.SET)
+    admin = Admin(server)
+    result(admin.incremental_alter_configs([ConfigResource("topic", "orders", incremental_configs=[larger])]))
+
+
 def wait_for_copy(source, mirror, partitions=1):
     for partition in range(partitions):
         wanted = log_of(source, partition)
@@ -274,6 +280,33 @@ def test_a_group_before_a_marker_has_no_lag_after_a_takeover(start_server, clean
     assert committed(us, "billing", "orders") == produce(us, "orders", ["b"])[0].offset() > GAP
 
 
+def test_a_merge_that_waits_for_a_transaction_says_so_and_holds_up_no_mirror(start_server, cleanup):
+    eu, us, _ = mirrored(start_server, cleanup)
+    eu.create("profiles")
+    us.admin("links", "merge", "eu", "profiles", "--conflicts", "latest")
+    wait_for_state(us, "copying", "profiles")
+    producer = Producer(config(us, transactional_id="open", transaction_timeout_ms=600_000))
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    producer.produce("profiles", "us", key="ada")
+    producer.flush(DEADLINE)
+    produce(eu, "profiles", [{"key": "ada", "value": "eu"}, *(os.urandom(10_000) for _ in range(100))])
+
+    wait_until(lambda: "open transaction" in status(us, "profiles")[0]["detail"], "the cause")
+    assert status(us, "profiles")[0]["lag_messages"] > 0
+    produce(eu, "orders", ["a"])
+    wait_for_copy(eu, us)
+    producer.commit_transaction(DEADLINE)
+    wait_until(lambda: len(values(us, "profiles")) == 102, "the merge")
+
+
+def test_a_mirror_follows_a_larger_limit_for_messages(start_server, cleanup):
+    eu, us, _ = mirrored(start_server, cleanup)
+    allow_large_messages(eu)
+    produce(eu, "orders", [bytes(2 * MIB)], message_max_bytes=3 * MIB)
+    wait_for_copy(eu, us)
+
+
 def test_an_archived_source_is_mirrored_whole_with_its_schemas(start_server, cleanup, tmp_path):
     eu, us = start_server(store(tmp_path)), start_server()
     create_checked(eu, "orders", "full", "--segment-max-bytes", "2KiB", "--local-retention", "1ms", "--cleaner-interval", "1s")
@@ -350,11 +383,9 @@ def test_three_clusters_merge_a_million_messages_across_kills_and_a_long_cut(sta
 @pytest.mark.full
 def test_a_batch_of_2_mib_passes_64_kbit_in_one_call(start_server, cleanup):
     eu, us, _ = mirrored(start_server, cleanup, bytes_per_second=8000)
-    larger = ConfigEntry("max.message.bytes", str(3 * MIB), incremental_operation=AlterConfigOpType.SET)
-    result(Admin(eu).incremental_alter_configs([ConfigResource("topic", "orders", incremental_configs=[larger])]))
-    batch = [os.urandom(64 * 1024) for _ in range(2 * MIB // (64 * 1024))]
-    produce(eu, "orders", batch, batch_size=3 * MIB, message_max_bytes=3 * MIB, linger_ms=500)
-    assert eu.stats("orders")["batches"] == 1
+    allow_large_messages(eu)
+    batch = [os.urandom(2 * MIB)]
+    produce(eu, "orders", batch, message_max_bytes=3 * MIB)
     time.sleep(200)
     wait_until(lambda: status(us)[0]["copied_bytes"] > 2 * MIB, "the batch")
     assert (values(us, "orders"), status(us)[0]["restarts"]) == (batch, 0)

@@ -1,10 +1,10 @@
 //! What the feeds and stewards on this server have last seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus};
+use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus, MirroredPartition};
 use liftbridge_types::{Offset, StreamId, Timestamp};
 use parking_lot::Mutex;
 
@@ -21,6 +21,18 @@ pub(crate) struct Board {
     pub(crate) feeds: BTreeMap<FeedKey, Arc<Mutex<Gauge>>>,
     /// By link. Only the controller has them.
     pub(crate) findings: BTreeMap<String, Vec<LinkedStreamStatus>>,
+}
+
+impl Board {
+    /// The partitions of these mirrors that copy now.
+    pub(crate) fn in_step(&self, mirrors: &BTreeSet<u64>) -> Vec<MirroredPartition> {
+        let copies = |gauge: &Gauge| gauge.trouble.is_none() && gauge.silence().is_zero();
+        let feeds =
+            self.feeds.iter().filter(|(key, gauge)| mirrors.contains(&key.stream.get()) && copies(&gauge.lock()));
+        feeds
+            .map(|(key, _)| MirroredPartition { stream_id: key.stream.get(), partition: key.source_partition })
+            .collect()
+    }
 }
 
 /// One partition of a source, in one stream.

@@ -65,11 +65,11 @@ pub(crate) struct Slot {
     deliveries: UnboundedReceiver<Delivery>,
 }
 
-/// A whole piece. Dropping it gives its credit back.
+/// A whole piece. It gives its credit back when it is released or dropped.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     pub(crate) piece: CopyPiece,
-    orders: UnboundedSender<Order>,
+    orders: Option<UnboundedSender<Order>>,
 }
 
 impl Call {
@@ -115,6 +115,10 @@ impl Slot {
         delivery.ok_or_else(|| self.life.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
     }
 
+    pub(crate) fn holds_credit(&self) -> bool {
+        !self.deliveries.is_empty()
+    }
+
     pub(crate) fn at_hand(&mut self) -> Option<Delivery> {
         self.deliveries.try_recv().ok()
     }
@@ -127,6 +131,12 @@ impl Drop for Slot {
 }
 
 impl Delivery {
+    pub(crate) fn release(&mut self) {
+        if let Some(orders) = self.orders.take().filter(|_| !self.piece.batches.is_empty()) {
+            let _ = orders.send(Order::Release(self.piece.batches.len() as u64));
+        }
+    }
+
     /// The size of its batches.
     pub(crate) fn bytes(&self) -> usize {
         self.piece.batches.len().max(self.piece.plain_bytes as usize)
@@ -155,9 +165,7 @@ impl Delivery {
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        if !self.piece.batches.is_empty() {
-            let _ = self.orders.send(Order::Release(self.piece.batches.len() as u64));
-        }
+        self.release();
     }
 }
 
@@ -245,7 +253,7 @@ impl Receiver {
             }
             self.credit.hold(piece.batches.len() as u64);
         }
-        let delivery = Delivery { piece, orders: self.orders.clone() };
+        let delivery = Delivery { piece, orders: Some(self.orders.clone()) };
         if let Some(slot) = self.slots.get(&delivery.piece.slot) {
             let _ = slot.send(delivery);
         }

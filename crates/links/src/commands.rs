@@ -144,6 +144,13 @@ impl Links {
             return Err(refused(format_args!("the link has no pattern `{pattern:.255}`")));
         }
         self.put_link(link).await?;
+        for stream in self.linked_streams().iter().filter(|it| pattern.is_empty() && it.stored.rival.is_some()) {
+            self.change_stream(stream.name(), |it| {
+                it.stored.rival.take_if(|rival| rival.cluster_id == cluster_id);
+                Ok(())
+            })
+            .await?;
+        }
         let goes = |it: &StoredSource| {
             it.cluster_id == cluster_id
                 && (pattern.is_empty() || it.options.as_ref().is_some_and(|it| it.pattern == pattern))
@@ -157,10 +164,12 @@ impl Links {
                 });
                 lines.push(format!("`{}` is not merged any more.", changed.await?.name()));
             } else if stream.stored.mirrored.as_ref().is_some_and(goes) {
-                lines.push(format!(
-                    "`{}` is still a mirror. Open it with `links takeover`, or delete it.",
-                    stream.name()
-                ));
+                let advice = if pattern.is_empty() {
+                    "Open it with `links takeover`, or delete it"
+                } else {
+                    "It copies on until it is deleted"
+                };
+                lines.push(format!("`{}` is still a mirror. {advice}.", stream.name()));
             }
         }
         lines.push("Removed.".to_owned());

@@ -85,17 +85,19 @@ impl Links {
         if !self.may_travel(stream.name()) || !own.merged.is_empty() {
             return Ok(Vec::new());
         }
+        // Of two writers, the operator chooses the one that gives way.
+        let generation_min = if own.mirrored.is_some() { own.generation.max(1) } else { 1 };
         for link in self.links() {
             // A restored copy has the same identity, but no generation.
             let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
             let described =
                 self.describe_source(&link, pattern).await.inspect_err(|error| failure = Some(error.clone()));
             let mut copies = described.into_iter().flat_map(|it| it.streams).filter(|it| it.identity == own.identity);
-            if let Some(writer) =
-                copies.find(|it| it.source_cluster.is_empty() && it.generation >= own.generation.max(1))
-            {
+            if let Some(writer) = copies.find(|it| it.source_cluster.is_empty() && it.generation >= generation_min) {
                 let changed = self.change_stream(stream.name(), |it| {
-                    roles::become_mirror(&mut it.stored, &link.stored.cluster_id, &writer.name, writer.generation);
+                    let generation = writer.generation.max(it.stored.generation);
+                    roles::become_mirror(&mut it.stored, &link.stored.cluster_id, &writer.name, generation);
+                    it.stored.own_groups.clone_from(&writer.own_groups);
                     Ok(())
                 });
                 return changed.await.map(|it| vec![format!("{}  mirrors {}/{}", it.name(), link.name, writer.name)]);
@@ -144,6 +146,9 @@ impl Links {
         let cluster = self.describe_source(&link, &source.stream).await?;
         let theirs =
             cluster.streams.first().ok_or_else(|| refused("its source is gone, and this may be the last copy"))?;
+        if theirs.identity == stream.stored.identity {
+            self.check_compared(stream)?;
+        }
         let strays: u64 = self.stray_ranges(stream).iter().map(|it| it.end - it.start).sum();
         if is_trial {
             return Ok(vec![format!(

@@ -13,13 +13,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{Copier, LedPartition};
+use liftbridge_broker::{CheckedBatch, LedPartition, PublishError};
 use liftbridge_commitlog::Batch;
 use liftbridge_proto::v1::{CopyStop, CopyWant, StoredFeed, StoredSource};
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamSettings};
 use parking_lot::Mutex;
 use tokio::sync::SemaphorePermit;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::board::Gauge;
 use crate::call::{Delivery, Slot};
@@ -31,6 +31,12 @@ use crate::{Links, UNPACKED_BYTES_MAX};
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const WAITING_PAUSE_MAX: Duration = Duration::from_secs(3);
 const STUCK_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A source answers at once, but a slow link may have batches ahead of that.
+const OPENING_MAX: Duration = Duration::from_mins(1);
+/// How long a round may hold up the other partitions of its call.
+const ROUND_PATIENCE: Duration = Duration::from_secs(2);
+/// A round that waits for a replica keeps its room. So it gives up after this time.
+const APPEND_PATIENCE: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 2;
 /// About the most bytes that one partition commits at once.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -118,9 +124,10 @@ impl Feed {
         }
     }
 
-    async fn copier(&self) -> Result<Copier, Trouble> {
+    async fn append(&self, batches: Vec<CheckedBatch>) -> Result<Result<(), PublishError>, Trouble> {
         let agreed = &self.stream.agreed;
-        Ok(self.links.here().copier(&agreed.name, agreed.id, self.assigned.partition).await?)
+        let copier = self.links.here().copier(&agreed.name, agreed.id, self.assigned.partition).await?;
+        timeout(APPEND_PATIENCE, copier.append(batches)).await.map_err(|_| not_stored("a replica does not confirm it"))
     }
 
     fn notes(&self) -> StoredFeed {
@@ -159,7 +166,8 @@ impl Feed {
         let mut address = remote.server(self.gauge.lock().next_turn());
         for _ in 0..=REDIRECTS_MAX {
             let mut slot = remote.want(&address, want.clone());
-            let mut first = slot.next().await?;
+            let first = timeout(OPENING_MAX, slot.next()).await;
+            let mut first = first.map_err(|_| waiting("the source does not answer for the partition"))??;
             match first.piece.stop.take() {
                 None => {
                     self.gauge.lock().on_opened(&first.piece, &slot.life);
@@ -181,7 +189,33 @@ impl Feed {
             deliveries.push(more);
         }
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
-        Round { deliveries, _room: self.links.unpacked.acquire_many(room).await.ok() }
+        let _room = self.links.unpacked.acquire_many(room).await.ok();
+        deliveries.iter_mut().for_each(Delivery::release);
+        deliveries.last().inspect(|last| self.gauge.lock().source_end = Offset::new(last.piece.end));
+        Round { deliveries, _room }
+    }
+
+    /// Waits until a round is stored. The pieces behind it take the credit of the whole call. So a slow round gives up
+    /// its slot, and the next attempt asks for them again.
+    async fn keeping(&self, slot: Slot, storing: impl Future<Output = Result<(), Trouble>>) -> Result<Slot, Trouble> {
+        let slow = || waiting("the last messages wait for the clock, the disk or a replica here");
+        let (mut slot, mut storing) = (Some(slot), pin!(storing));
+        loop {
+            if let Ok(stored) = timeout(ROUND_PATIENCE, &mut storing).await {
+                return stored.and_then(|()| slot.ok_or_else(slow));
+            }
+            if slot.take_if(|slot| slot.holds_credit()).is_some() {
+                self.gauge.lock().on_trouble(slow(), self.links.here().now());
+            }
+        }
+    }
+
+    /// The present ones. A feed outlasts their changes.
+    fn settings(&self) -> StreamSettings {
+        let (here, first) = (self.links.here(), &self.stream.agreed);
+        here.applied(
+            &here.state(|it| it.streams().get(first.name.as_str()).cloned()).as_ref().unwrap_or(first).overrides,
+        )
     }
 
     /// The batches of a piece that begins at `next`, if this cluster can store them.
@@ -197,7 +231,7 @@ impl Feed {
         if delivery.piece.start != next.get() || !is_joined || !ends_right {
             return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
         }
-        let of_topic = self.stream.agreed.overrides.topic_configs.get("max.message.bytes");
+        let of_topic = self.settings().topic_configs.get("max.message.bytes");
         let bytes_max = self.links.config.message_bytes_max.max(of_topic.unwrap_or_default());
         let mut large = batches
             .iter()
@@ -256,7 +290,7 @@ async fn settled_end(led: &LedPartition) -> Result<Offset, Trouble> {
         if led.has_caught_up() && led.readable_end() >= end {
             return Ok(end);
         }
-        let waited = tokio::time::timeout(WAITING_PAUSE_MAX, changed).await;
+        let waited = timeout(WAITING_PAUSE_MAX, changed).await;
         waited.map_err(|_| waiting("the partition waits for a replica here, or for the end of a transaction"))?;
     }
 }

@@ -82,6 +82,7 @@ impl Links {
             source_cluster: stream.stored.mirrored.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
             conflicts: stream.stored.conflicts.clone(),
             own_settings: stream.stored.own_settings.clone(),
+            own_groups: stream.stored.own_groups.clone(),
             gaps,
         }
     }
@@ -110,7 +111,7 @@ impl Links {
     /// The positions of this cluster, one entry for each group and stream.
     pub(crate) async fn all_positions(&self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
         let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
-        let question = LinkQuestion { positions }.encode_to_vec().into();
+        let question = LinkQuestion { positions, mirrors: Vec::new() }.encode_to_vec().into();
         let mut all = self.here().queue_positions(streams).await?;
         for answer in self.here().ask(&self.here().keepers_of_positions()?, question).await {
             let answer = answer.and_then(|bytes| LinkAnswer::decode(bytes).ok()).filter(|it| !it.is_partial);

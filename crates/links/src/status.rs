@@ -186,11 +186,15 @@ impl LinkService for Links {
     fn answer(&self, question: Bytes) -> BoxFuture<'_, Bytes> {
         let answering = async move {
             let mut answer = LinkAnswer::default();
-            match LinkQuestion::decode(question).unwrap_or_default().positions {
+            let LinkQuestion { positions, mirrors } = LinkQuestion::decode(question).unwrap_or_default();
+            match positions {
                 Some(asked) => match self.here().kept_positions(&asked.streams.into_iter().collect()).await {
                     Ok(positions) => answer.groups = positions.into_iter().map(positions_to_wire).collect(),
                     Err(_) => answer.is_partial = true,
                 },
+                None if !mirrors.is_empty() => {
+                    answer.in_step = self.board.lock().in_step(&mirrors.into_iter().collect())
+                }
                 None => answer.streams = self.table_here().0.into_values().collect(),
             }
             answer.encode_to_vec().into()

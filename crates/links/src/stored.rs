@@ -64,6 +64,11 @@ impl Stream {
         self.agreed.name.as_str()
     }
 
+    /// For a former source: the generation in which it took publishers.
+    pub(crate) fn former_generation(&self) -> Option<u64> {
+        self.stored.was_source.then_some(self.stored.source_in)
+    }
+
     /// Its source in that cluster, as a mirror or as a merge.
     pub(crate) fn sources_in(&self, cluster_id: &str) -> impl Iterator<Item = &StoredSource> {
         self.stored.mirrored.iter().chain(&self.stored.merged).filter(move |it| it.cluster_id == cluster_id)
@@ -173,7 +178,10 @@ impl Links {
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
     pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
         self.set_mirror(&mut changes, &stream.stored);
-        let entry = Some(entry_of(stream.version, &stream.stored));
+        // Without a link, a takeover only detaches the stream. A later link must not demote its former source.
+        let mut stored = stream.stored.clone();
+        stored.rival.take_if(|rival| self.link_to(&rival.cluster_id).is_none());
+        let entry = Some(entry_of(stream.version, &stored));
         self.here().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
     }
 

@@ -22,12 +22,36 @@ impl Links {
         stream.agreed.numbered_partitions().flat_map(|(id, _)| self.notes(stream, id).stored.strays).collect()
     }
 
+    /// A former source knows its strays only after it has reached the new one.
+    pub(crate) fn check_compared(&self, stream: &Stream) -> Result<(), LinkError> {
+        let knows = |(id, _)| self.notes(stream, id).stored.compared_after == stream.former_generation();
+        if !stream.stored.was_source || stream.agreed.numbered_partitions().all(knows) {
+            return Ok(());
+        }
+        Err(refused("its strays are not known yet, because it has not reached its new source: see `links status`"))
+    }
+
     /// Lists the strays, or sends them to the present source.
     pub(crate) async fn strays(&self, stream: &Stream, publishes: bool) -> Result<Vec<String>, LinkError> {
-        let (name, ranges) = (stream.name(), self.stray_ranges(stream));
-        let done = if publishes { " were published" } else { "" };
-        let lines =
-            ranges.iter().map(|it| format!("{name}/{}  {} to {}{done}", it.partition, it.start, it.end - 1)).collect();
+        let (name, ranges, mut lines) = (stream.name(), self.stray_ranges(stream), Vec::new());
+        if ranges.is_empty() {
+            self.check_compared(stream)?;
+        }
+        let partitions = ranges.iter().filter_map(|it| Some((stream.agreed.id, PartitionId::new(it.partition)?)));
+        let logs = self.here().committed(partitions.collect()).await;
+        for PartitionSpan { partition, start, end } in ranges {
+            let log = logs.iter().find(|((_, id), _)| id.get() == partition).map(|(_, log)| log.start.get());
+            let kept = log.ok_or_else(|| LinkError::unavailable("the strays cannot be read now"))?.clamp(start, end);
+            for (offsets, fate) in [
+                (start..kept, " were removed by retention"),
+                (kept..end, if publishes { " were published" } else { "" }),
+            ] {
+                lines.extend(
+                    (!offsets.is_empty())
+                        .then(|| format!("{name}/{partition}  {} to {}{fate}", offsets.start, offsets.end - 1)),
+                );
+            }
+        }
         if publishes {
             self.move_strays(stream, |strays| self.send_strays(stream, strays)).await?;
         }
@@ -38,7 +62,7 @@ impl Links {
     pub(crate) async fn save_strays(&self, stream: &Stream) -> Result<(), LinkError> {
         let save = |Strays { partition, records, .. }| async move {
             let name = self.make_side_stream(stream, "strays").await?;
-            self.publish_strays(&name, PartitionId::default(), &self.id_prefix(partition), records).await
+            self.publish_strays(&name, PartitionId::default(), &id_prefix(stream, partition), records).await
         };
         self.move_strays(stream, save).await
     }
@@ -85,12 +109,8 @@ impl Links {
         Ok(Strays { partition, records: found.records, next: found.next.get() })
     }
 
-    fn id_prefix(&self, partition: PartitionId) -> String {
-        format!("{}/{partition}/", self.broker.cluster_id())
-    }
-
     async fn send_strays(&self, stream: &Stream, Strays { partition, records, .. }: Strays) -> Result<(), LinkError> {
-        let id_prefix = self.id_prefix(partition);
+        let id_prefix = id_prefix(stream, partition);
         let Some(source) = &stream.stored.mirrored else {
             return Err(refused("this cluster is its source again, so its readers get the strays as they are"));
         };
@@ -123,7 +143,7 @@ impl Links {
         Ok(())
     }
 
-    /// A stray without a message id gets its old place as one.
+    /// A stray without a message id gets its old place and time as one.
     async fn publish_strays(
         &self,
         stream: &str,
@@ -133,15 +153,21 @@ impl Links {
     ) -> Result<(), LinkError> {
         let now = self.here().now();
         let message = |record: Record| {
+            let time = record.time.as_nanos();
             let Record { offset, key, value, mut headers, .. } = record.to_store_anew(now)?;
             if !headers.iter().any(|header| header.name == MESSAGE_ID_HEADER) {
                 headers.push(Header {
                     name: MESSAGE_ID_HEADER.into(),
-                    value: Bytes::from(format!("{id_prefix:.128}{offset}")),
+                    value: Bytes::from(format!("{id_prefix:.128}{offset}/{time}")),
                 });
             }
             Some(Message { key, value, headers })
         };
         self.here().publish(stream, partition, records.into_iter().filter_map(message).collect()).await
     }
+}
+
+/// It is the same in all clusters, because several may have the same strays.
+fn id_prefix(stream: &Stream, partition: PartitionId) -> String {
+    format!("{}/{partition}/", stream.stored.identity)
 }

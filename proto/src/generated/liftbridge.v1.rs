@@ -17375,6 +17375,8 @@ pub struct SourceStream {
     /// See `StoredStream`.
     #[prost(string, repeated, tag = "10")]
     pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "11")]
+    pub own_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The offsets from `start` to just before `end`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -17590,7 +17592,7 @@ pub struct ReturnStraysRequest {
     pub stream: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The start of each message id. The offset follows it.
+    /// The start of each message id. The offset and the time follow it.
     #[prost(string, tag = "3")]
     pub id_prefix: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "4")]
@@ -17599,9 +17601,12 @@ pub struct ReturnStraysRequest {
 /// What the servers of one cluster ask each other.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkQuestion {
-    /// Absent: the question is about the status.
+    /// Without one of these, the question is about the status.
     #[prost(message, optional, tag = "1")]
     pub positions: ::core::option::Option<PositionsRequest>,
+    /// The ids of mirrors. Which of their partitions are known to be the same as in the source?
+    #[prost(uint64, repeated, tag = "2")]
+    pub mirrors: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LinkAnswer {
@@ -17612,6 +17617,15 @@ pub struct LinkAnswer {
     /// Whether it could not read all positions that it keeps.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub in_step: ::prost::alloc::vec::Vec<MirroredPartition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredPartition {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredLink {
@@ -17728,6 +17742,9 @@ pub struct StoredPartition {
     /// For an adopted mirror: whether it has the gaps of its source.
     #[prost(bool, tag = "10")]
     pub knows_gaps: bool,
+    /// The `source_in` of its stream, once it has held its log against the new source. Until then its strays are not known.
+    #[prost(uint64, optional, tag = "7")]
+    pub compared_after: ::core::option::Option<u64>,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]

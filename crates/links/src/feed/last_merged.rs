@@ -7,6 +7,7 @@ use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId};
 
 use super::not_stored;
 use crate::own_log::{READ_BYTES_MAX, batch_at, new_reader, read};
+use crate::rules::conflicts::Version;
 use crate::rules::marks::checksum;
 use crate::trouble::Trouble;
 
@@ -18,6 +19,7 @@ const FIRST_SEARCH_OFFSETS: u64 = 1024;
 pub(super) struct Last {
     pub(super) there: Offset,
     here: Offset,
+    pub(super) producer: ProducerId,
 }
 
 impl Last {
@@ -25,11 +27,15 @@ impl Last {
     pub(super) async fn of(led: &LedPartition, producer: ProducerId) -> Result<Option<Self>, Trouble> {
         let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
         Ok(run.and_then(|run| {
-            Some(Self { there: merged_offset(run.epoch.get(), run.last().get()), here: run.end().previous()? })
+            Some(Self {
+                there: merged_offset(run.epoch.get(), run.last().get()),
+                here: run.end().previous()?,
+                producer,
+            })
         }))
     }
 
-    /// By the batches before `end`. The table knows none that a restore has left in the archive.
+    /// By the batches before `end`, also of other incarnations. The table knows none that a restore has left in the archive.
     pub(super) async fn before(
         led: &LedPartition,
         producer: ProducerId,
@@ -54,13 +60,15 @@ impl Last {
 
     fn in_batch(batch: &Batch, producer: ProducerId) -> Option<Self> {
         let header = batch.header();
-        let (stamp, here) = (header.producer.filter(|it| it.id == producer.get())?, header.end_offset().previous()?);
-        Some(Self { there: merged_offset(stamp.epoch, stamp.base_sequence).plus(here.since(header.base_offset)), here })
+        let (stamp, here) = (header.producer.filter(|_| batch.is_merged())?, header.end_offset().previous()?);
+        let there = merged_offset(stamp.epoch, stamp.base_sequence).plus(here.since(header.base_offset));
+        let found = Self { there, here, producer: ProducerId::stored(stamp.id) };
+        Version::new(header.append_time, found.producer).is_from(producer).then_some(found)
     }
 
     /// The mark that the message has in the source, if it is still here.
     pub(super) async fn mark(self, led: &LedPartition) -> Result<Option<CopyMark>, Trouble> {
-        let Self { there, here } = self;
+        let Self { there, here, .. } = self;
         let record = batch_at(led, here).await?.and_then(|it| it.records().flatten().find(|it| it.offset == here));
         Ok(record.and_then(|record| {
             let origin = Origin::parse(&record.headers.iter().rfind(|header| header.name == ORIGIN_HEADER)?.value)?;

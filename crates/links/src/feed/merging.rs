@@ -16,7 +16,7 @@ use super::last_merged::Last;
 use super::rivals::Rivals;
 use super::{Feed, not_stored, unusable};
 use crate::call::Delivery;
-use crate::rules::conflicts::{Conflicts, Rival, Version, producer_of};
+use crate::rules::conflicts::{Conflicts, Rival, Version, incarnation_of, producer_of};
 use crate::rules::marks::mark_in;
 use crate::trouble::{State, Trouble, shown_time, waiting};
 
@@ -26,6 +26,7 @@ const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
 const PASSED_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a round that a publisher has overtaken waits for that commit.
 const COMMIT_PATIENCE: Duration = Duration::from_millis(20);
+const TRANSACTION_PATIENCE: Duration = Duration::from_secs(1);
 /// The header of a reported loser that says where the winner comes from.
 const WINNER_HEADER: &str = "Liftbridge-Winner";
 
@@ -52,7 +53,9 @@ impl Feed {
         }
         let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
         let last = Last::of(led, producer).await?;
-        let notes = if last.is_none() { self.notes_after_restore(led, producer, notes).await? } else { notes };
+        if last.is_none() && !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0 {
+            self.find_restored(led, producer).await?;
+        }
         let (after, own) =
             (last.map(|it| it.there), producer_of(self.stream.stored.identity, self.assigned.partition.get(), 0));
         let stored_to = after.map_or(Offset::ZERO, Offset::next);
@@ -85,7 +88,7 @@ impl Feed {
         let Err(trouble): Result<Infallible, Trouble> = async {
             loop {
                 let round = self.round(first, &mut slot).await;
-                merge.store_round(&round.deliveries).await?;
+                slot = self.keeping(slot, merge.store_round(&round.deliveries)).await?;
                 drop(round);
                 if noted_at.elapsed() > PASSED_INTERVAL {
                     merge.note_passed().await?;
@@ -100,19 +103,14 @@ impl Feed {
     }
 
     /// A restored log may have messages of this merge. They count as passed, so the archive is searched only once.
-    async fn notes_after_restore(
-        &self,
-        led: &LedPartition,
-        producer: ProducerId,
-        notes: StoredFeed,
-    ) -> Result<StoredFeed, Trouble> {
-        let is_new = !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0;
-        let restored = self.stream.agreed.partition(self.assigned.partition).filter(|_| is_new);
-        let end = restored.map(|it| it.archive.local_start).unwrap_or_default();
-        let Some(last) = Last::before(led, producer, end).await? else { return Ok(notes) };
-        let mark = last.mark(led).await?;
-        self.note(|feed| (feed.has_begun, feed.passed_to, feed.mark) = (true, last.there.next().get(), mark)).await?;
-        Ok(self.notes())
+    async fn find_restored(&self, led: &LedPartition, producer: ProducerId) -> Result<(), Trouble> {
+        let end = self.stream.agreed.partition(self.assigned.partition).map(|it| it.archive.local_start);
+        let Some(last) = Last::before(led, producer, end.unwrap_or_default()).await? else { return Ok(()) };
+        let (mark, incarnation) = (last.mark(led).await?, incarnation_of(last.producer));
+        let passed = |it: &mut StoredFeed| {
+            (it.has_begun, it.incarnation, it.passed_to, it.mark) = (true, incarnation, last.there.next().get(), mark)
+        };
+        self.note(passed).await.and(Err(waiting("the merge goes on behind the restored messages")))
     }
 
     /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
@@ -151,7 +149,13 @@ impl Merge<'_> {
         let mut filled = batches.iter().filter(|batch| batch.header().record_count > 0).map(Batch::header);
         if let Some(first) = filled.next() {
             let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
+            let mut held_since = None;
             while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
+                if !self.led.status().is_held_back() {
+                    held_since = None;
+                } else if held_since.get_or_insert_with(Instant::now).elapsed() > TRANSACTION_PATIENCE {
+                    return Err(waiting("an open transaction here has one of the keys"));
+                }
                 let _ = timeout(COMMIT_PATIENCE, self.led.changed()).await;
                 self.after = Last::of(self.led, self.producer).await?.map(|last| last.there);
             }
@@ -193,7 +197,7 @@ impl Merge<'_> {
             rivals.catch_up(self.led, batches, since).await?;
         }
         let (feed, start) = (self.feed, self.after.map_or(self.next, |after| after.next().max(self.next)));
-        let is_compacted = feed.links.here().applied(&feed.stream.agreed.overrides).compact_enabled;
+        let is_compacted = feed.settings().compact_enabled;
         let mut writer = MergeWriter::new(self.producer, feed.links.here().now(), is_compacted);
         let (mut lost_count, mut reports) = (0, Vec::new());
         let mut origin_of = |record: &Record| {
@@ -217,7 +221,7 @@ impl Merge<'_> {
             let name = feed.links.make_side_stream(&feed.stream, "conflicts").await?;
             feed.links.here().publish(&name, PartitionId::default(), reports).await?;
         }
-        match feed.copier().await?.append(merged).await {
+        match feed.append(merged).await? {
             Err(PublishError::IncorrectOffset { .. }) => return Ok(false),
             stored => stored.map_err(not_stored)?,
         }

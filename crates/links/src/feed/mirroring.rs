@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::ops::Range;
 
-use liftbridge_broker::{CheckedBatch, Copier, LedPartition};
+use liftbridge_broker::{CheckedBatch, LedPartition};
 use liftbridge_commitlog::{Batch, EncodedBatch};
 use liftbridge_metadata_raft::{Command, PartitionName, TrimPartition};
 use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
@@ -28,24 +28,28 @@ impl Feed {
         }
         loop {
             let round = self.round(first, &mut slot).await;
-            let (copier, mut pending) = (self.copier().await?, Vec::new());
-            for delivery in &round.deliveries {
-                let (batches, next) = (self.batches_of(delivery, end)?, Offset::new(delivery.piece.next));
-                self.note_gaps(&delivery.piece).await?;
-                if batches.is_empty() && next > end {
-                    self.store(&copier, &mut pending).await?;
-                    self.pass_lost(led, &copier, end..next).await?;
-                }
-                pending.push((delivery, batches));
-                end = next;
-            }
-            self.store(&copier, &mut pending).await?;
+            slot = self.keeping(slot, self.mirror_round(led, &round.deliveries, &mut end)).await?;
             if let (Job::Switch { generation }, Some(last)) = (self.assigned.job, round.deliveries.last()) {
                 self.check_switch(&last.piece, generation).await?;
             }
             drop(round);
             first = slot.next().await?;
         }
+    }
+
+    async fn mirror_round(&self, led: &LedPartition, deliveries: &[Delivery], end: &mut Offset) -> Result<(), Trouble> {
+        let mut pending = Vec::new();
+        for delivery in deliveries {
+            let (batches, next) = (self.batches_of(delivery, *end)?, Offset::new(delivery.piece.next));
+            self.note_gaps(&delivery.piece).await?;
+            if batches.is_empty() && next > *end {
+                self.store(&mut pending).await?;
+                self.pass_lost(led, *end..next).await?;
+            }
+            pending.push((delivery, batches));
+            *end = next;
+        }
+        self.store(&mut pending).await
     }
 
     /// Finds the place in the source at which this log goes on.
@@ -59,7 +63,10 @@ impl Feed {
                 Err(stop) if State::named(&stop.state) == State::Parted => self.rejoin(led, end, &own, stop).await?,
                 opened => opened?,
             };
-        let agree = |it: &mut Notes| (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
+        let agree = |it: &mut Notes| {
+            (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
+            it.stored.compared_after = self.stream.former_generation();
+        };
         self.links.note(&self.stream, partition, agree).await?;
         if is_first_contact {
             self.begin_at(Offset::new(first.piece.start)).await?;
@@ -89,12 +96,12 @@ impl Feed {
         Ok(self.links.note(&self.stream, self.assigned.partition, |it| it.gaps.clone_from(&piece.gaps)).await?)
     }
 
-    async fn store(&self, copier: &Copier, pending: &mut Vec<(&Delivery, Vec<Batch>)>) -> Result<(), Trouble> {
+    async fn store(&self, pending: &mut Vec<(&Delivery, Vec<Batch>)>) -> Result<(), Trouble> {
         let copy = |batch: &Batch| {
             Ok(CheckedBatch::mirrored(EncodedBatch::mirror_of(batch).map_err(unusable)?, batch.header().base_offset))
         };
         let copies = pending.iter().flat_map(|(_, batches)| batches).map(copy).collect::<Result<_, Trouble>>()?;
-        copier.append(copies).await.map_err(not_stored)?;
+        self.append(copies).await?.map_err(not_stored)?;
         pending.drain(..).for_each(|(delivery, batches)| self.on_stored(delivery, &batches));
         Ok(())
     }
@@ -109,10 +116,10 @@ impl Feed {
         Ok(self.links.here().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
     }
 
-    async fn pass_lost(&self, led: &LedPartition, copier: &Copier, lost: Range<Offset>) -> Result<(), Trouble> {
+    async fn pass_lost(&self, led: &LedPartition, lost: Range<Offset>) -> Result<(), Trouble> {
         self.miss(&lost).await?;
         let time = mark_before(led, lost.start).await?.map_or(0, |mark| mark.time.saturating_add(1));
-        append_gap(copier, lost, Some(Timestamp::from_nanos(time))).await
+        self.append_gap(lost, Some(Timestamp::from_nanos(time))).await
     }
 
     /// The source of a switch says that its end is final only in a new slot.
@@ -135,40 +142,43 @@ impl Feed {
         stop: CopyStop,
     ) -> Result<(Slot, Delivery), Trouble> {
         let (partition, theirs) = (self.assigned.partition, gaps::before(&stop.gaps, end));
-        let Some(parted) = gaps::fork(own, &theirs, end).map(|fork| fork..end) else { return Err(stop.into()) };
+        let parted = gaps::fork(own, &theirs, end).unwrap_or(end)..end;
         let strays = gaps::strays(own, &parted);
         let noted = self.links.note(&self.stream, partition, |notes| {
-            if notes.stored.parted.replace(span(partition, &parted)) != Some(span(partition, &parted)) {
+            notes.stored.compared_after = self.stream.former_generation();
+            let parted = Some(span(partition, &parted));
+            if !strays.is_empty() && std::mem::replace(&mut notes.stored.parted, parted) != parted {
                 notes.keep_strays_in_gaps();
                 notes.stored.strays.extend(strays.iter().map(|it| span(partition, it)));
             }
         });
         noted.await?;
+        if parted.is_empty() {
+            return Err(stop.into());
+        }
         if !gaps::covers(&theirs, &parted) {
             return Err(State::Parted.because(format_args!(
                 "partition {partition} has strays outside of the offsets that the takeover has skipped"
             )));
         }
-        if !strays.is_empty() && self.links.here().applied(&self.stream.agreed.overrides).compact_enabled {
+        if !strays.is_empty() && self.settings().compact_enabled {
             return Err(State::Parted
                 .because(format_args!("the strays of partition {partition} would stay as values of their keys")));
         }
         let (mark, gaps) = (self.mark_for_source(led, parted.start).await?, Some(Gaps { gaps: theirs }));
         Ok(self.open(CopyWant { mark, gaps, from_start: false, ..self.want(end) }).await?)
     }
-}
 
-/// Fills offsets with empty batches. Without a time they get the present one.
-pub(super) async fn append_gap(
-    copier: &Copier,
-    offsets: Range<Offset>,
-    time: Option<Timestamp>,
-) -> Result<(), Trouble> {
-    let mut start = offsets.start;
-    while start < offsets.end {
-        let count = u32::try_from(offsets.end.since(start)).unwrap_or(u32::MAX).min(GAP_OFFSETS_MAX);
-        copier.append(vec![CheckedBatch::mirrored(EncodedBatch::gap(count, time), start)]).await.map_err(not_stored)?;
-        start = start.plus(count.into());
+    /// Fills offsets with empty batches. Without a time they get the present one.
+    pub(super) async fn append_gap(&self, offsets: Range<Offset>, time: Option<Timestamp>) -> Result<(), Trouble> {
+        let mut start = offsets.start;
+        while start < offsets.end {
+            let count = u32::try_from(offsets.end.since(start)).unwrap_or(u32::MAX).min(GAP_OFFSETS_MAX);
+            self.append(vec![CheckedBatch::mirrored(EncodedBatch::gap(count, time), start)])
+                .await?
+                .map_err(not_stored)?;
+            start = start.plus(count.into());
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -6,7 +6,6 @@ use liftbridge_broker::LedPartition;
 use liftbridge_proto::v1::Gap;
 use liftbridge_types::{Offset, Timestamp};
 
-use super::mirroring::append_gap;
 use super::{Feed, settled_end};
 use crate::own_log::mark_before;
 use crate::trouble::{State, Trouble, shown_time};
@@ -51,7 +50,7 @@ impl Feed {
             });
             noting.await?;
             let last = self.links.notes(&self.stream, partition).gaps.pop().unwrap_or(gap);
-            append_gap(&self.copier().await?, end..Offset::new(last.end), None).await?;
+            self.append_gap(end..Offset::new(last.end), None).await?;
         }
         self.links.note(&self.stream, partition, |notes| notes.stored.ready_in = generation).await?;
         self.gauge.lock().on_trouble(State::TakingOver.because(""), self.links.here().now());

@@ -43,6 +43,10 @@ pub(crate) fn producer_of(identity: i64, partition: u32, incarnation: u32) -> Pr
     )
 }
 
+pub(crate) fn incarnation_of(producer: ProducerId) -> u32 {
+    u32::try_from(producer.get() % (1 << INCARNATION_BITS)).unwrap_or_default()
+}
+
 /// The greater one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version {

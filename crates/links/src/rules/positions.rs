@@ -28,9 +28,9 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
 }
 
 /// The terms on which a group here gets the source's positions. `None` if it keeps its own, because the source's could
-/// make it skip messages. In a former source, a group follows once it has moved to the new one.
-pub(crate) fn terms(theirs: &Positions, own: Option<&Positions>, was_source: bool) -> Option<PositionCopy> {
-    let replaces_own = was_source && theirs.is_own;
+/// make it skip messages. In a former source, a group follows once it has committed in the new one.
+pub(crate) fn terms(theirs: &Positions, own: Option<&Positions>, may_have_moved: bool) -> Option<PositionCopy> {
+    let replaces_own = may_have_moved && theirs.is_own;
     (replaces_own || own.is_none_or(|own| !own.is_own)).then_some(PositionCopy { replaces_own })
 }
 

@@ -81,7 +81,10 @@ impl Links {
                     }
                     stops.iter().filter_map(|slot| slots.remove(slot)).for_each(|task| task.abort());
                 }
-                Some(ended) = tasks.join_next() => drop(ended.map(|slot| slots.remove(&slot))),
+                Some(ended) = tasks.join_next() => match ended {
+                    Err(failure) if failure.is_panic() => return Err(Status::internal("the copy of a partition has failed")),
+                    ended => drop(ended.map(|slot| slots.remove(&slot))),
+                },
                 _ = signs.tick() => drop(sender.answers.try_send(Ok(CopyPiece::default()))),
                 () = sender.answers.closed() => return Ok(()),
             }
@@ -138,7 +141,6 @@ impl Sender {
         }
     }
 
-    #[expect(clippy::result_large_err, reason = "it is the answer, and runs once for a slot")]
     fn find(&self, want: &CopyWant) -> Result<(Stream, LedPartition), CopyStop> {
         let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream));
         let allowed =

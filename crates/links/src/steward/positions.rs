@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use liftbridge_broker::{Fetch, FetchGoal, Isolation, PositionKind, Positions, StartPosition};
 use liftbridge_commitlog::kafka_offset;
-use liftbridge_proto::v1::PositionsRequest;
 use liftbridge_proto::v1::stored_stream::Handover;
+use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, PositionsRequest};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{Offset, PartitionId, StreamId, matches_name};
+use prost::Message;
 use tokio::time::Instant;
 
 use super::{Findings, Steward};
@@ -75,7 +76,9 @@ impl Steward {
     async fn note_own_groups(&self, stream: &Stream, own: &[&Positions]) -> Result<(), Trouble> {
         let groups = Vec::from_iter(own.iter().filter(|it| it.is_own).map(|it| label(it)).take(OWN_GROUPS_MAX));
         let noted = self.links.change_stream(stream.name(), |it| {
-            if it.stored.mirrored.is_some() && !it.stored.was_source {
+            if it.stored.was_source {
+                it.stored.own_groups.retain(|known| own.iter().any(|it| it.is_own && label(it) == *known));
+            } else if it.stored.mirrored.is_some() {
                 it.stored.own_groups.clone_from(&groups);
             }
             Ok(())
@@ -122,8 +125,8 @@ impl Steward {
     async fn store_all(&mut self, mirrors: &[(&Stream, String)], is_last: bool) -> Result<(), Trouble> {
         let own = self.positions.own.clone();
         let read = mirrors.iter().filter(|(_, source)| self.positions.theirs.iter().any(|it| it.stream == *source));
-        let partitions = read.flat_map(|(own, _)| own.agreed.numbered_partitions().map(|(id, _)| (own.agreed.id, id)));
-        let logs = BTreeMap::from_iter(self.links.here().committed(partitions.collect()).await);
+        let partitions = self.links.partitions_in_step(read.map(|(own, _)| *own).collect(), is_last).await;
+        let logs = BTreeMap::from_iter(self.links.here().committed(partitions).await);
         let takes_queues = is_last || self.positions.queues_at.is_none_or(|at| at.elapsed() > QUEUE_INTERVAL);
         (self.positions.is_settled, self.positions.busy) = (true, BTreeSet::new());
         for (stream, source) in mirrors {
@@ -143,8 +146,8 @@ impl Steward {
         let own = BTreeMap::from_iter(own.into_iter().map(|it| ((it.kind, &it.name), it)));
         for theirs in copied.theirs.iter().filter(|it| it.stream == source && is_chosen(it)) {
             let (own, is_queue) = (own.get(&(theirs.kind, &theirs.name)).copied(), theirs.kind == PositionKind::Queue);
-            let works_apart = stored.was_source && stored.own_groups.contains(&label(theirs));
-            let Some(terms) = terms(theirs, own, stored.was_source).filter(|_| !works_apart) else { continue };
+            let may_have_moved = stored.was_source && !stored.own_groups.contains(&label(theirs));
+            let Some(terms) = terms(theirs, own, may_have_moved) else { continue };
             if own.is_some_and(|it| it.has_members) {
                 copied.busy.insert((stream.name().to_owned(), label(theirs)));
                 continue;
@@ -159,6 +162,20 @@ impl Steward {
             }
         }
         Ok(())
+    }
+}
+
+impl Links {
+    /// Those whose feeds agree with the source now. In a log that has parted, its offsets would mean other messages.
+    async fn partitions_in_step(&self, mirrors: Vec<&Stream>, is_last: bool) -> BTreeSet<(StreamId, PartitionId)> {
+        let leaders = mirrors.iter().flat_map(|it| &it.agreed.partitions).filter_map(|it| it.leader.clone()).collect();
+        let question = LinkQuestion { mirrors: mirrors.iter().map(|it| it.agreed.id.get()).collect(), positions: None };
+        let answers = self.here().ask(&leaders, question.encode_to_vec().into()).await;
+        let found = answers.into_iter().filter_map(|it| LinkAnswer::decode(it?).ok()).flat_map(|it| it.in_step);
+        let found = found.filter_map(|it| Some((StreamId::new(it.stream_id), PartitionId::new(it.partition)?)));
+        // All partitions of a switch that is ready have agreed with the source's last offsets.
+        let ready = mirrors.iter().filter(|it| is_last && self.is_ready_to_switch(it));
+        found.chain(ready.flat_map(|it| it.agreed.numbered_partitions().map(|(id, _)| (it.agreed.id, id)))).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use liftbridge_client::{Offset, Outgoing};
+use liftbridge_client::{Offset, Outgoing, PartitionId, TrimPoint};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::Server;
 use tempfile::TempDir;
@@ -171,5 +171,73 @@ async fn of_two_clusters_that_have_taken_over_the_one_that_gives_way_keeps_its_m
     us.until_state("orders", "parted").await;
     us.run("links reset orders --yes").await;
     us.until_values("orders.strays", "own").await;
+    us.until_values("orders", "a b").await;
+}
+
+#[tokio::test]
+async fn a_stream_that_was_detached_leaves_its_former_source_alone() {
+    let (eu, us) = mirrored("").await;
+    us.run("links remove eu").await;
+    us.run("links takeover orders --yes").await;
+    us.link("eu", &eu).await;
+    us.until_state("", "connected").await;
+    assert!(!us.run("links status").await.contains("former source"));
+    eu.publish("orders", "still writable").await;
+}
+
+#[tokio::test]
+async fn a_group_that_works_in_both_clusters_keeps_its_position_after_a_rejoin_until_that_is_deleted() {
+    let (eu, us) = mirrored("").await;
+    eu.publish("orders", "a b c").await;
+    us.until_values("orders", "a b c").await;
+    us.run("cursors set apart orders 2").await;
+    eu.run("cursors set apart orders 0").await;
+    us.until_output("links status", "has committed here").await;
+    eu.proxy.cut(true);
+    us.run("links takeover orders --yes").await;
+    us.run("cursors set moved orders 1").await;
+    eu.link("us", &us).await;
+    eu.run("links rejoin orders").await;
+
+    eu.until_output("cursors get moved orders", "1").await;
+    assert_eq!(eu.run("cursors get apart orders").await.trim(), "0");
+    eu.run("cursors delete apart orders").await;
+    eu.until_output("cursors get apart orders", "2").await;
+}
+
+#[tokio::test]
+async fn strays_are_unknown_without_a_link_back_and_those_that_are_gone_are_not_called_published() {
+    let (eu, us) = mirrored("").await;
+    eu.proxy.cut(true);
+    eu.publish("orders", "a b").await;
+    us.run("links takeover orders --yes").await;
+    eu.proxy.cut(false);
+    eu.until_state("orders", "refused").await;
+    eu.assert_refuses("links strays orders", "not known yet").await;
+    eu.link("us", &us).await;
+    eu.until_output("links strays orders", "0 to 1").await;
+
+    eu.client.trim_partition("orders", PartitionId::default(), TrimPoint::Offset(Offset::new(1))).await.unwrap();
+    eu.until_output("links strays orders", "0 to 0 were removed").await;
+    assert!(eu.run("links strays orders --publish").await.ends_with("orders/0  1 to 1 were published\n"));
+    us.until_values("orders", "b").await;
+}
+
+#[tokio::test]
+async fn strays_that_two_clusters_have_are_published_once() {
+    let ((eu, us), asia) = tokio::join!(mirrored("--duplicate-window 10m"), Site::start());
+    asia.run(&format!("links add eu --servers {}", eu.server.grpc)).await;
+    asia.run("links mirror eu orders").await;
+    eu.proxy.cut(true);
+    eu.publish("orders", "a").await;
+    asia.until_values("orders", "a").await;
+    us.run("links takeover orders --yes").await;
+    for site in [&asia, &eu] {
+        site.link("us", &us).await;
+        site.run("links rejoin orders").await;
+        site.until_output("links strays orders", "0 to 0").await;
+        site.run("links strays orders --publish").await;
+    }
+    us.publish("orders", "b").await;
     us.until_values("orders", "a b").await;
 }

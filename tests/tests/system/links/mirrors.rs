@@ -1,6 +1,6 @@
 //! Mirrors: what they copy, and each state of a source.
 
-use liftbridge_client::{AckPolicy, Outgoing};
+use liftbridge_client::{AckPolicy, Outgoing, PartitionId};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
@@ -135,10 +135,17 @@ async fn a_source_that_has_lost_its_end_and_has_written_again_has_parted() {
     for value in ["other", "more"] {
         run(&server, &format!("publish orders {value}")).await;
     }
+    run(&server, "cursors set reader orders 2").await;
     proxy.lead_to(server.grpc);
     proxy.cut(false);
     us.until_state("orders", "parted").await;
+    us.until_state("", "connected").await;
     us.until_values("orders", "a b").await;
+    assert_eq!(
+        us.client.fetch_cursor("reader", "orders", PartitionId::default()).await.unwrap(),
+        None,
+        "it has not read `b`"
+    );
 }
 
 #[tokio::test]

@@ -88,7 +88,7 @@ export function ask(title, verb, action, ...children) {
   const made = dialog(title, form("column", finish, children, submit(verb)));
 }
 
-/** @typedef {[title: string, cell: (row: any) => any, kind?: "number" | "code"]} Column */
+/** @typedef {[title: string, cell: (row: any) => any, kind?: "number" | "code" | "prose"]} Column */
 
 /** @param {Column[]} columns */
 export function tableRow(columns, values) {

@@ -13,7 +13,7 @@ const COLUMNS = [
   ["Messages behind", (it) => count(it.lag_messages), "number"],
   ["Time behind", (it) => duration(it.lag_seconds), "number"],
   ["Each second", (it) => size(it.bytes_per_second), "number"],
-  ["Remarks", (it) => it.remarks.join("; ")],
+  ["Remarks", (it) => it.remarks.join("; "), "prose"],
 ];
 
 /** Shows nothing while there is no link. @param {import("./app.js").Visit} visit */

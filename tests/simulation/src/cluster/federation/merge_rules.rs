@@ -34,11 +34,12 @@ impl Federation {
             if self.plan.is_rough {
                 continue;
             }
-            let mut originals =
-                self.ledger.originals.values().filter(|it| self.message(it.number).partition == partition);
-            originals.try_for_each(|it| {
-                self.check_arrived(site, *it, rule).map_err(|broken| format!("{broken}: {place}, {it:?}"))
-            })?;
+            let originals = self.ledger.originals.values().filter(|it| self.message(it.number).partition == partition);
+            let mut missing = originals.filter_map(|it| Some((self.check_arrived(site, *it, rule).err()?, it)));
+            let unseen = log.unseen.iter().map(|it| it.end.since(it.start)).sum::<u64>();
+            if let Some((broken, message)) = missing.nth(usize::try_from(unseen).expect("there are few")) {
+                return Err(format!("{broken}: {place}, {message:?}"));
+            }
             if rule != "all" {
                 self.check_table(log, partition).map_err(|broken| format!("8: {place}: {broken}"))?;
             }
@@ -55,7 +56,7 @@ impl Federation {
         let is_replaced =
             |log: &History| log.messages.values().filter(has_key).any(|it| ledger.originals[&it.number].time >= time);
         let is_compacted = self.plan.cleaning == Cleaning::Compaction && is_replaced(at_origin);
-        if log.numbers.contains(&number) || ledger.missed.contains(&number) || is_compacted || !log.unseen.is_empty() {
+        if log.numbers.contains(&number) || ledger.missed.contains(&number) || is_compacted {
             Ok(())
         } else if rule == "all" || !is_replaced(log) {
             Err("7: a message has not arrived")

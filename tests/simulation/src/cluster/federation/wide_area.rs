@@ -41,7 +41,7 @@ pub(super) enum Load {
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug)]
 struct Line {
-    number: u64,
+    connection: u64,
     from: usize,
     to: usize,
     last_due: Duration,
@@ -59,16 +59,24 @@ struct State {
     dice: Dice,
     ways: BTreeMap<(usize, usize), Way>,
     flights: Vec<Flight>,
-    line_count: u64,
-    /// The lines that have lost a part, and take nothing more.
+    connection_count: u64,
+    /// The connections that have lost a part. They take nothing more in either direction.
     broken: BTreeSet<u64>,
     batch_bytes: u64,
 }
 
 impl WideArea {
     pub(super) fn new(seed: u64) -> Arc<Self> {
-        let (now, ways, flights, line_count, broken, batch_bytes) = Default::default();
-        Arc::new(Self(Mutex::new(State { now, dice: Dice::new(seed), ways, flights, line_count, broken, batch_bytes })))
+        let (now, ways, flights, connection_count, broken, batch_bytes) = Default::default();
+        Arc::new(Self(Mutex::new(State {
+            now,
+            dice: Dice::new(seed),
+            ways,
+            flights,
+            connection_count,
+            broken,
+            batch_bytes,
+        })))
     }
 
     pub(super) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Way)) {
@@ -78,7 +86,7 @@ impl WideArea {
     /// Ends the connections that have something on its way.
     pub(super) fn reset(&self) {
         let lost = std::mem::take(&mut self.0.lock().flights);
-        self.0.lock().broken.extend(lost.iter().map(|flight| flight.line.number));
+        self.0.lock().broken.extend(lost.iter().map(|flight| flight.line.connection));
     }
 
     /// The bytes of all batches that were sent.
@@ -95,16 +103,18 @@ impl WideArea {
         flights.extract_if(.., is_due).map(|flight| flight.load).collect()
     }
 
-    fn line(&self, from: usize, to: usize) -> Line {
+    /// The lines there and back.
+    fn connect(&self, near: usize, far: usize) -> [Line; 2] {
         let mut state = self.0.lock();
-        state.line_count += 1;
-        Line { number: state.line_count, from, to, last_due: Duration::ZERO }
+        state.connection_count += 1;
+        let line = |from, to| Line { connection: state.connection_count, from, to, last_due: Duration::ZERO };
+        [line(near, far), line(far, near)]
     }
 
     /// Returns false if the line is broken.
     fn send(&self, line: &mut Line, batch_bytes: usize, load: Load) -> bool {
         let mut state = self.0.lock();
-        if state.broken.contains(&line.number) {
+        if state.broken.contains(&line.connection) {
             return false;
         }
         let way = state.ways.get(&(line.from, line.to)).copied().unwrap_or_default();
@@ -176,7 +186,7 @@ impl FarServer {
         serve: impl FnOnce(Client, Line) -> F + Send + 'static,
     ) -> Line {
         let Self { near: Gateway { area, site: near }, site, server } = self;
-        let (mut out, back) = (area.line(*near, *site), area.line(*site, *near));
+        let [mut out, back] = area.connect(*near, *site);
         let serve = Box::new(move |client| serve(client, back).boxed());
         area.send(&mut out, 0, Load::Call { site: *site, server: *server, serve });
         out

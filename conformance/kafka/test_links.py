@@ -45,7 +45,11 @@ def mirrored(start_server, cleanup, *flags, **way):
 
 def store(folder):
     folder.mkdir(exist_ok=True)
-    return {"storage.tiered.enabled": "true", "storage.tiered.remote.type": "local", "storage.tiered.remote.path": folder}
+    return {
+        "storage.tiered.enabled": "true",
+        "storage.tiered.remote.type": "local",
+        "storage.tiered.remote.path": folder,
+    }
 
 
 def allow_large_messages(server):
@@ -141,9 +145,7 @@ def test_three_kinds_of_writers_are_mirrored_while_all_servers_are_killed(new_se
 
 
 @pytest.mark.full
-def test_all_kinds_of_readers_go_on_after_a_takeover_and_the_source_rejoins(
-    new_server, go_programs, cleanup, tmp_path
-):
+def test_all_kinds_of_readers_go_on_after_a_takeover_and_the_source_rejoins(new_server, go_programs, cleanup, tmp_path):
     eu, us = linked_clusters(new_server, {"cursors.stream.partitions": 1, "cursors.stream.replication.factor": 3})
     proxies = {own: {id_: Proxy(cleanup, it.grpc) for id_, it in own.servers.items()} for own in [eu, us]}
     for own, name, other in [(us, "eu", eu), (eu, "us", us)]:
@@ -161,7 +163,7 @@ def test_all_kinds_of_readers_go_on_after_a_takeover_and_the_source_rejoins(
         assert tool("consumer.ConsoleConsumer", cluster, *flags).split() == wanted
         cluster.a.admin("queues", "work", "jobs", "--count", count, "--exec", f"(cat; echo) >> {log}.jobs")
         assert Path(f"{log}.jobs").read_text().split() == wanted
-        headers, events = {"Accept": "text/event-stream"} | {"Last-Event-ID": it for it in event_ids[-1:]}, []
+        headers, events = {"Accept": "text/event-stream"} | ({"Last-Event-ID": event_ids[-1]} if event_ids else {}), []
         url = f"{cluster.a.url}/v1/streams/orders/messages?from=earliest"
         with httpx.stream("GET", url, headers=headers, timeout=DEADLINE) as answer:
             for name, _, text in (line.partition(": ") for line in answer.iter_lines()):
@@ -309,12 +311,14 @@ def test_a_mirror_follows_a_larger_limit_for_messages(start_server, cleanup):
 
 def test_an_archived_source_is_mirrored_whole_with_its_schemas(start_server, cleanup, tmp_path):
     eu, us = start_server(store(tmp_path)), start_server()
-    create_checked(eu, "orders", "full", "--segment-max-bytes", "2KiB", "--local-retention", "1ms", "--cleaner-interval", "1s")
+    create_checked(
+        eu, "orders", "full", "--segment-max-bytes", "2KiB", "--local-retention", "1ms", "--cleaner-interval", "1s"
+    )
     Registry(cleanup, eu.url).register_order("AVRO")
     encode = serializer(eu.url, "AVRO")
     sent = produce(eu, "orders", [encode(ORDER | {"id": it}) for it in range(1000)], batch_num_messages=20)
     eu.admin("archive", "upload")
-    local_bytes = lambda: sum(it.stat().st_size for it in eu.partition_directory("orders").glob("*.log"))  # noqa: E731
+    local_bytes = lambda: sum(it.stat().st_size for it in eu.partition_directory("orders").glob("*.log"))
     wait_until(lambda: local_bytes() * 10 < sum(len(it) for it in sent) * 2, "the deletion of archived files")
 
     link(us, "eu", [eu])
@@ -361,7 +365,7 @@ def test_three_clusters_merge_a_million_messages_across_kills_and_a_long_cut(sta
     for part, start in enumerate(range(0, count, count // 10)):
         for own, site in enumerate(sites):
             produce(site, "orders", (b"%d/%d" % (own, it) for it in range(start, start + count // 10)))
-            change = lambda: {"key": b"%d" % random.randrange(10_000), "value": random.choice([None, os.urandom(8)])}  # noqa: E731
+            change = lambda: {"key": b"%d" % random.randrange(10_000), "value": random.choice([None, os.urandom(8)])}
             produce(site, "table", [change() for _ in range(3000)])
         sites[part % 3].kill()
         sites[part % 3].start()
@@ -375,7 +379,9 @@ def test_three_clusters_merge_a_million_messages_across_kills_and_a_long_cut(sta
         wait_until(lambda: len(values(site, "orders")) >= 3 * count, "all messages")  # noqa: B023
         found = values(site, "orders")
         for origin in range(3):
-            assert [it for it in found if it[0] == ord("0") + origin] == [b"%d/%d" % (origin, it) for it in range(count)]
+            assert [it for it in found if it[0] == ord("0") + origin] == [
+                b"%d/%d" % (origin, it) for it in range(count)
+            ]
     wait_until(lambda: table(sites[0]) == table(sites[1]) == table(sites[2]), "one table")
     assert 4000 < len(table(sites[0])) < 6000
 

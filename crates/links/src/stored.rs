@@ -164,7 +164,7 @@ impl Links {
         })
     }
 
-    /// Whether a gap begins at one of these offsets, or reaches them. This is asked for each piece, so it decodes nothing.
+    /// Whether a gap begins at one of these offsets, or reaches them. Each piece asks, so it decodes nothing.
     pub(crate) fn has_gap_in(&self, stream: &Stream, partition: PartitionId, offsets: &Range<Offset>) -> bool {
         let touches = |gap: &Range<Offset>| gap.start < offsets.end && offsets.start <= gap.end;
         self.here().state(|state| state.links().gaps(stream.name(), partition).iter().any(touches))

@@ -35,7 +35,7 @@ impl Last {
         }))
     }
 
-    /// By the batches before `end`, also of other incarnations. The table knows none that a restore has left in the archive.
+    /// By the batches before `end`, also of other incarnations. The table lacks those that a restore refers to.
     pub(super) async fn before(
         led: &LedPartition,
         producer: ProducerId,

@@ -25,7 +25,8 @@ class LongWire:
         self.far, self.near_by, self.enter = f"{net}.2", f"{net}.6", ["ip", "netns", "exec", name]
         run("ip", "netns", "add", name)
         cleanup.callback(run, "ip", "netns", "del", name)
-        wire = launch([sys.executable, __file__, name, str(round_trip / 2), str(loss)], log, "ready")
+        command = [sys.executable, __file__, name, str(round_trip / 2), str(loss)]
+        wire = launch(command, log, "ready", env={"PYTHONPATH": os.pathsep.join(sys.path)})
         cleanup.callback(wire.wait)
         cleanup.callback(wire.kill)
         run("ip", "link", "set", f"{name}b", "netns", name)

@@ -6,7 +6,7 @@ import statistics
 import sys
 import threading
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 from brokers import Liftbridge, background
@@ -56,8 +56,9 @@ def rate_of_tcp(wire):
     received = [0]
 
     def receive():
-        while part := connection.recv(MIB):
-            received[0] += len(part)
+        with suppress(OSError):
+            while part := connection.recv(MIB):
+                received[0] += len(part)
 
     with socket.create_connection((wire.far, 5000)) as connection:
         receiver = threading.Thread(target=receive)

@@ -79,31 +79,33 @@ impl Links {
         changed.await.map(|it| vec![format!("{}  is being switched", it.name())])
     }
 
-    /// Makes a stream the mirror of the linked cluster that has taken it over.
+    /// Makes a stream the mirror of the linked cluster that has taken it over last.
     pub(crate) async fn rejoin(&self, stream: &Stream) -> Lines {
-        let (own, mut failure) = (&stream.stored, None);
+        let (own, mut failure, mut writers) = (&stream.stored, None, Vec::new());
         if !self.may_travel(stream.name()) || !own.merged.is_empty() {
             return Ok(Vec::new());
         }
-        // Of two writers, the operator chooses the one that gives way.
+        // Of two writers, the operator chooses the one that gives way. A restored copy has no generation.
         let generation_min = if own.mirrored.is_some() { own.generation.max(1) } else { 1 };
         for link in self.links() {
-            // A restored copy has the same identity, but no generation.
             let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
             let described =
                 self.describe_source(&link, pattern).await.inspect_err(|error| failure = Some(error.clone()));
             let mut copies = described.into_iter().flat_map(|it| it.streams).filter(|it| it.identity == own.identity);
-            if let Some(writer) = copies.find(|it| it.source_cluster.is_empty() && it.generation >= generation_min) {
-                let changed = self.change_stream(stream.name(), |it| {
-                    let generation = writer.generation.max(it.stored.generation);
-                    roles::become_mirror(&mut it.stored, &link.stored.cluster_id, &writer.name, generation);
-                    it.stored.own_groups.clone_from(&writer.own_groups);
-                    Ok(())
-                });
-                return changed.await.map(|it| vec![format!("{}  mirrors {}/{}", it.name(), link.name, writer.name)]);
-            }
+            writers.extend(
+                copies.find(|it| it.source_cluster.is_empty() && it.generation >= generation_min).zip(Some(link)),
+            );
         }
-        failure.map_or(Ok(Vec::new()), Err)
+        let Some((writer, link)) = writers.into_iter().max_by_key(|(writer, _)| writer.generation) else {
+            return failure.map_or(Ok(Vec::new()), Err);
+        };
+        let changed = self.change_stream(stream.name(), |it| {
+            let generation = writer.generation.max(it.stored.generation);
+            roles::become_mirror(&mut it.stored, &link.stored.cluster_id, &writer.name, generation);
+            it.stored.own_groups.clone_from(&writer.own_groups);
+            Ok(())
+        });
+        changed.await.map(|it| vec![format!("{}  mirrors {}/{}", it.name(), link.name, writer.name)])
     }
 
     /// Lets a copy go on after it has missed messages, or after the source of a merge has changed.

@@ -66,7 +66,8 @@ impl Federation {
             self.count("takeovers without a writer");
             self.take_over(0);
         }
-        writers.into_iter().for_each(|(_, site)| self.command(site, STREAM, Change::Rejoin(true)));
+        // Two that rejoin at once could choose each other.
+        writers.into_iter().take(1).for_each(|(_, site)| self.command(site, STREAM, Change::Rejoin(true)));
     }
 
     pub(super) fn are_all_copying(&mut self) -> bool {

@@ -10,7 +10,7 @@ use futures_util::future::select_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{Isolation, LedPartition, ReadBatches, ReadFailure, SubscribeError};
-use liftbridge_commitlog::kafka::KafkaBatch;
+use liftbridge_commitlog::kafka::{KafkaBatch, KafkaHead, KafkaWriter};
 use liftbridge_commitlog::{BATCH_BYTES_MAX, kafka_offset};
 use liftbridge_gate::{Delay, Need};
 use liftbridge_kafka_codec::messages::fetch::{
@@ -37,6 +37,9 @@ const GAP_DELAY: Duration = Duration::from_millis(5);
 const IDS_VERSION: i16 = 13;
 /// Older consumers cannot read Zstandard.
 const ZSTD_VERSION: i16 = 10;
+
+/// Consumers that ask in this version or a later one pass over markers. kafka-go does not, and asks in older ones.
+const MARKED_GAPS_VERSION: i16 = 11;
 
 /// One partition of a request.
 #[derive(Debug)]
@@ -226,6 +229,14 @@ async fn gather(
     }
 }
 
+/// librdkafka takes an answer with nothing but an empty batch for a message that does not fit, and reports an error
+/// after ten. A mirror has such a batch for each transaction. A marker leads over the same offsets without that.
+fn marker_at_end_of(gap: &KafkaBatch) -> KafkaBatch {
+    let (commit, epoch, mut writer) = ([0, 0, 0, 1], [0; 6], KafkaWriter::default());
+    writer.push((0, 0), (Some(&commit), Some(&epoch)), std::iter::empty());
+    writer.finish(gap.end_offset() - 1, gap.leader_epoch, KafkaHead { is_control: true, ..KafkaHead::default() })
+}
+
 fn size(bytes: i32) -> usize {
     bytes.try_into().unwrap_or_default()
 }
@@ -308,7 +319,8 @@ impl Reading {
     }
 
     fn into_data(mut self, led: Option<&LedPartition>, version: i16) -> PartitionData {
-        self.batches.extend(self.gap.take());
+        let is_marked = self.batches.is_empty() && version >= MARKED_GAPS_VERSION;
+        self.batches.extend(self.gap.take().map(|gap| if is_marked { marker_at_end_of(&gap) } else { gap }));
         // Reported only now: an error that ended the wait would make the client ask without a pause.
         if let Some(outage) =
             led.filter(|_| self.waits_for_archive && self.batches.is_empty()).and_then(LedPartition::archive_outage)
@@ -339,8 +351,6 @@ impl Reading {
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_commitlog::kafka::{KafkaHead, KafkaWriter};
-
     use super::*;
 
     #[test]

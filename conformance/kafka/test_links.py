@@ -6,6 +6,7 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -13,8 +14,8 @@ import httpx
 import pytest
 from brokers import background, java, tool
 from certificates import write_certificates
-from clients import Admin, code_of, commit, committed, config, numbered, produce, read, result, values
-from confluent_kafka import Producer
+from clients import Admin, code_of, commit, committed, config, consumer, numbered, produce, read, result, values
+from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from registries import ORDER, Registry, create_checked, deserialized, serializer
 from server import DEADLINE, MIB, SECRET, Cluster, run, wait_until
@@ -300,6 +301,23 @@ def test_a_merge_that_waits_for_a_transaction_says_so_and_holds_up_no_mirror(sta
     wait_for_copy(eu, us)
     producer.commit_transaction(DEADLINE)
     wait_until(lambda: len(values(us, "profiles")) == 102, "the merge")
+
+
+@pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
+def test_librdkafka_follows_a_mirror_whose_source_aborts_many_transactions(start_server, cleanup, isolation):
+    eu, us, _ = mirrored(start_server, cleanup)
+    producer = Producer(config(eu, transactional_id="aborting"))
+    producer.init_transactions(DEADLINE)
+    reader = cleanup.enter_context(closing(consumer(us, isolation_level=isolation, enable_partition_eof=True)))
+    reader.assign([TopicPartition("orders", 0, 0)])
+    for count in range(1, 15):
+        producer.begin_transaction()
+        producer.produce("orders", "aborted")
+        producer.flush(DEADLINE)
+        producer.abort_transaction(DEADLINE)
+        while (end := reader.poll(DEADLINE)).offset() < 2 * count:
+            assert end.error().name() == "_PARTITION_EOF"
+        assert end.error().name() == "_PARTITION_EOF"
 
 
 def test_a_mirror_follows_a_larger_limit_for_messages(start_server, cleanup):

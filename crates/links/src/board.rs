@@ -14,6 +14,7 @@ use crate::trouble::{State, Trouble, waiting};
 const RATE_SPAN: Duration = Duration::from_secs(2);
 /// A source sends a sign of life each 10 seconds.
 const SILENCE_SHOWN: Duration = Duration::from_secs(15);
+const ABOUT_TO_BEGIN: &str = "the copy is about to begin";
 const DAY: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Default)]
@@ -54,7 +55,7 @@ pub(crate) struct Gauge {
     next: Offset,
     /// The time of the last copied message while there are more, or that of the last contact.
     behind_since: Option<Timestamp>,
-    copied_bytes: u64,
+    pub(crate) copied_bytes: u64,
     pub(crate) missed_offsets: u64,
     pub(crate) conflicts: u64,
     restarts: u64,
@@ -85,7 +86,7 @@ impl Spans {
 impl Gauge {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
-            trouble: Some(waiting("the copy is about to begin")),
+            trouble: Some(waiting(ABOUT_TO_BEGIN)),
             since: now,
             call: None,
             source_end: Offset::ZERO,
@@ -99,6 +100,11 @@ impl Gauge {
             rate: Spans::default(),
             worst_lag_ms: Spans::default(),
         }
+    }
+
+    /// Its source may be another one, which it has not compared its log with yet.
+    pub(crate) fn on_new_feed(&mut self) {
+        self.trouble.get_or_insert_with(|| waiting(ABOUT_TO_BEGIN));
     }
 
     /// Each attempt begins at another server of the source.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use liftbridge_broker::LinkError;
 use liftbridge_metadata_raft::{Command, DeleteStream};
 use liftbridge_proto::v1::stored_stream::Handover;
-use liftbridge_proto::v1::{LinkPattern, LinkedStreamStatus};
+use liftbridge_proto::v1::{LinkPattern, LinkedStreamStatus, SourceStream};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use crate::Links;
 use crate::rules::roles;
-use crate::steward::{Chosen, refused};
+use crate::steward::{Chosen, chosen_by, refused};
 use crate::stored::Stream;
 
 /// More than a source takes between its last contact and its end.
@@ -85,16 +85,15 @@ impl Links {
         if !self.may_travel(stream.name()) || !own.merged.is_empty() {
             return Ok(Vec::new());
         }
-        // Of two writers, the operator chooses the one that gives way. A restored copy has no generation.
-        let generation_min = if own.mirrored.is_some() { own.generation.max(1) } else { 1 };
+        // A restored copy has no generation. A takeover that this cluster has refused may have a lower one.
+        let is_later =
+            |it: &SourceStream| it.generation >= own.generation.max(1) || it.rival_cluster == self.broker.cluster_id();
         for link in self.links() {
             let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
             let described =
                 self.describe_source(&link, pattern).await.inspect_err(|error| failure = Some(error.clone()));
             let mut copies = described.into_iter().flat_map(|it| it.streams).filter(|it| it.identity == own.identity);
-            writers.extend(
-                copies.find(|it| it.source_cluster.is_empty() && it.generation >= generation_min).zip(Some(link)),
-            );
+            writers.extend(copies.find(|it| it.source_cluster.is_empty() && is_later(it)).zip(Some(link)));
         }
         let Some((writer, link)) = writers.into_iter().max_by_key(|(writer, _)| writer.generation) else {
             return failure.map_or(Ok(Vec::new()), Err);
@@ -122,6 +121,7 @@ impl Links {
             });
             noted.await?;
         }
+        lines.extend(self.accept_demoted_rival(stream).await?);
         for merged in &stream.stored.merged {
             let Some(link) = self.link_to(&merged.cluster_id) else { continue };
             let described = self.describe_source(&link, &merged.stream).await.into_iter().flat_map(|it| it.streams);
@@ -138,13 +138,28 @@ impl Links {
         Ok(lines)
     }
 
+    /// A former source that mirrors a third cluster may follow this one by now. Only the operator can tell.
+    async fn accept_demoted_rival(&self, stream: &Stream) -> Result<Option<String>, LinkError> {
+        let Some(rival) = &stream.stored.rival else { return Ok(None) };
+        let Some(link) = self.link_to(&rival.cluster_id) else { return Ok(None) };
+        let described = self.describe_source(&link, &rival.stream).await.into_iter().flat_map(|it| it.streams);
+        if described.into_iter().all(|it| it.source_cluster.is_empty()) {
+            return Ok(None);
+        }
+        let changed = self.change_stream(stream.name(), |it| {
+            it.stored.rival = None;
+            Ok(())
+        });
+        changed.await.map(|it| Some(format!("{}  leaves `{}` alone", it.name(), link.name)))
+    }
+
     /// Deletes a mirror and copies it anew. Its strays are kept in another stream.
     pub(crate) async fn reset(&self, stream: &Stream, is_trial: bool) -> Lines {
         let (name, Some(source)) = (stream.name(), &stream.stored.mirrored) else { return Ok(Vec::new()) };
         if name == SCHEMAS.name || stream.stored.handover.is_some() {
             return Err(refused("the registry, or a stream that is changing its writer, cannot be deleted"));
         }
-        let link = self.link_to(&source.cluster_id).ok_or_else(|| refused("there is no link to its source"))?;
+        let mut link = self.link_to(&source.cluster_id).ok_or_else(|| refused("there is no link to its source"))?;
         let cluster = self.describe_source(&link, &source.stream).await?;
         let theirs =
             cluster.streams.first().ok_or_else(|| refused("its source is gone, and this may be the last copy"))?;
@@ -163,8 +178,15 @@ impl Links {
         if self.stream(name).is_none_or(|it| it.stored.mirrored.is_none() || it.stored.handover.is_some()) {
             return Err(refused("it has begun to change its writer"));
         }
+        let mut options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
+        // A former source has no pattern. With one, the controller creates the mirror if this server fails in between.
+        if chosen_by(&link.stored.mirrors, theirs).is_none() {
+            options.pattern.clone_from(&theirs.name);
+            options.rename = if name == theirs.name { String::new() } else { name.to_owned() };
+            link.stored.mirrors.push(options.clone());
+            self.put_link(link).await?;
+        }
         self.here().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
-        let options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
         let created = self.create_mirror(name, Chosen { cluster: &cluster, stream: theirs, options: &options }).await;
         // The controller may have been first.
         created.or_else(|error| self.stream(name).map(drop).ok_or(error))?;

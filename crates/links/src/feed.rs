@@ -86,8 +86,9 @@ impl From<CopyStop> for Trouble {
 impl Feed {
     pub(crate) async fn run(self) {
         let mut pause = PAUSE_MIN;
+        self.gauge.lock().on_new_feed();
         loop {
-            let began = Instant::now();
+            let (began, copied_bytes) = (Instant::now(), self.gauge.lock().copied_bytes);
             let Err(trouble) = self.attempt().await;
             // `links accept` ends some states. They are checked often.
             let pause_max = match trouble.state {
@@ -95,7 +96,8 @@ impl Feed {
                 State::Waiting | State::Missed | State::Clock | State::Parted => WAITING_PAUSE_MAX,
                 _ => STUCK_PAUSE_MAX,
             };
-            pause = if began.elapsed() > STUCK_PAUSE_MAX { PAUSE_MIN } else { (pause * 2).min(pause_max) };
+            let has_worked = began.elapsed() > STUCK_PAUSE_MAX || self.gauge.lock().copied_bytes > copied_bytes;
+            pause = if has_worked { PAUSE_MIN } else { (pause * 2).min(pause_max) };
             let unreached_end = self.gauge.lock().on_trouble(trouble, self.links.here().now());
             if let Some(end) = unreached_end {
                 // A takeover needs it, also on another leader.
@@ -180,7 +182,7 @@ impl Feed {
         Err(waiting("the servers of the source name different leaders").into())
     }
 
-    async fn round(&self, first: Delivery, slot: &mut Slot) -> Round<'_> {
+    async fn round(&self, first: Delivery, slot: &mut Slot) -> Result<Round<'_>, Trouble> {
         let (mut bytes, mut deliveries) = (first.bytes(), vec![first]);
         while bytes < ROUND_BYTES_MAX
             && let Some(more) = slot.at_hand()
@@ -189,10 +191,12 @@ impl Feed {
             deliveries.push(more);
         }
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
-        let _room = self.links.unpacked.acquire_many(room).await.ok();
+        let room = timeout(APPEND_PATIENCE, self.links.unpacked.acquire_many(room)).await;
+        let _room = room.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
         deliveries.iter_mut().for_each(Delivery::release);
-        deliveries.last().inspect(|last| self.gauge.lock().source_end = Offset::new(last.piece.end));
-        Round { deliveries, _room }
+        let last = deliveries.iter().rfind(|it| it.piece.stop.is_none());
+        last.inspect(|last| self.gauge.lock().source_end = Offset::new(last.piece.end));
+        Ok(Round { deliveries, _room })
     }
 
     /// Waits until a round is stored. The pieces behind it take the credit of the whole call. So a slow round gives up

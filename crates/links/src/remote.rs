@@ -94,7 +94,9 @@ impl Remote {
         match std::fs::read_to_string(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             read => {
-                read.map(Some).map_err(|error| State::Refused.because(format_args!("`{}`: {error}", path.display())))
+                // Some editors begin a file with a byte order mark.
+                read.map(|text| Some(text.trim_start_matches('\u{feff}').to_owned()))
+                    .map_err(|error| State::Refused.because(format_args!("`{}`: {error}", path.display())))
             }
         }
     }

@@ -83,6 +83,7 @@ impl Links {
             conflicts: stream.stored.conflicts.clone(),
             own_settings: stream.stored.own_settings.clone(),
             own_groups: stream.stored.own_groups.clone(),
+            rival_cluster: stream.stored.rival.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
             gaps,
         }
     }

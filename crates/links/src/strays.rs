@@ -25,7 +25,10 @@ impl Links {
     /// A former source knows its strays only after it has reached the new one.
     pub(crate) fn check_compared(&self, stream: &Stream) -> Result<(), LinkError> {
         let knows = |(id, _)| self.notes(stream, id).stored.compared_after == stream.former_generation();
-        if !stream.stored.was_source || stream.agreed.numbered_partitions().all(knows) {
+        if !stream.stored.was_source
+            || stream.stored.mirrored.is_none()
+            || stream.agreed.numbered_partitions().all(knows)
+        {
             return Ok(());
         }
         Err(refused("its strays are not known yet, because it has not reached its new source: see `links status`"))
@@ -34,7 +37,7 @@ impl Links {
     /// Lists the strays, or sends them to the present source.
     pub(crate) async fn strays(&self, stream: &Stream, publishes: bool) -> Result<Vec<String>, LinkError> {
         let (name, ranges, mut lines) = (stream.name(), self.stray_ranges(stream), Vec::new());
-        if ranges.is_empty() {
+        if publishes || ranges.is_empty() {
             self.check_compared(stream)?;
         }
         let partitions = ranges.iter().filter_map(|it| Some((stream.agreed.id, PartitionId::new(it.partition)?)));
@@ -129,7 +132,11 @@ impl Links {
     /// When they are malformed, or one is not committed.
     pub async fn return_strays(&self, request: ReturnStraysRequest) -> Result<(), LinkError> {
         let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest } = request;
-        let partition = PartitionId::new(partition).filter(|_| !self.broker.is_servers_stream(&stream));
+        // The former source may have got more partitions during the cut.
+        let count = self.stream(&stream).and_then(|it| u32::try_from(it.agreed.partitions.len()).ok());
+        let partition = count
+            .and_then(|count| PartitionId::new(partition.checked_rem(count)?))
+            .filter(|_| !self.broker.is_servers_stream(&stream));
         let partition = partition.ok_or_else(|| refused("the stream takes no strays"))?;
         while !rest.is_empty() {
             let (mut records, mut bytes) = (Vec::new(), 0);

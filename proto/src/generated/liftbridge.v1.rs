@@ -17377,6 +17377,9 @@ pub struct SourceStream {
     pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "11")]
     pub own_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The cluster that its takeover still has to demote.
+    #[prost(string, tag = "12")]
+    pub rival_cluster: ::prost::alloc::string::String,
 }
 /// The offsets from `start` to just before `end`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

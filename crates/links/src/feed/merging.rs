@@ -27,6 +27,9 @@ const PASSED_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a round that a publisher has overtaken waits for that commit.
 const COMMIT_PATIENCE: Duration = Duration::from_millis(20);
 const TRANSACTION_PATIENCE: Duration = Duration::from_secs(1);
+/// The search for the last incarnation ends after so many in a row that have stored nothing, and before ids repeat.
+const EMPTY_INCARNATIONS_MAX: u32 = 4;
+const INCARNATIONS_MAX: u32 = 250;
 /// The header of a reported loser that says where the winner comes from.
 const WINNER_HEADER: &str = "Liftbridge-Winner";
 
@@ -53,8 +56,8 @@ impl Feed {
         }
         let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
         let last = Last::of(led, producer).await?;
-        if last.is_none() && !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0 {
-            self.find_restored(led, producer).await?;
+        if !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0 {
+            self.find_restored(led, producer, last.is_some()).await?;
         }
         let (after, own) =
             (last.map(|it| it.there), producer_of(self.stream.stored.identity, self.assigned.partition.get(), 0));
@@ -87,7 +90,7 @@ impl Feed {
         let mut noted_at = Instant::now();
         let Err(trouble): Result<Infallible, Trouble> = async {
             loop {
-                let round = self.round(first, &mut slot).await;
+                let round = self.round(first, &mut slot).await?;
                 slot = self.keeping(slot, merge.store_round(&round.deliveries)).await?;
                 drop(round);
                 if noted_at.elapsed() > PASSED_INTERVAL {
@@ -102,10 +105,22 @@ impl Feed {
         Err(trouble)
     }
 
-    /// A restored log may have messages of this merge. They count as passed, so the archive is searched only once.
-    async fn find_restored(&self, led: &LedPartition, producer: ProducerId) -> Result<(), Trouble> {
-        let end = self.stream.agreed.partition(self.assigned.partition).map(|it| it.archive.local_start);
-        let Some(last) = Last::before(led, producer, end.unwrap_or_default()).await? else { return Ok(()) };
+    /// A restored log may have messages of this merge, also of later incarnations. They count as passed, so they are
+    /// looked for only once. `is_known` says whether the table has the first incarnation.
+    async fn find_restored(&self, led: &LedPartition, first: ProducerId, is_known: bool) -> Result<(), Trouble> {
+        let (identity, partition) = (self.assigned.source.identity, self.assigned.source_partition);
+        let (mut last, mut incarnation, mut newest) = (None, 0, 0);
+        while incarnation < newest + EMPTY_INCARNATIONS_MAX && led.status().log_end > Offset::ZERO {
+            incarnation += 1;
+            if let Some(found) = Last::of(led, producer_of(identity, partition, incarnation)).await? {
+                (last, newest) = (Some(found), incarnation.min(INCARNATIONS_MAX));
+            }
+        }
+        if last.is_none() && !is_known {
+            let end = self.stream.agreed.partition(self.assigned.partition).map(|it| it.archive.local_start);
+            last = Last::before(led, first, end.unwrap_or_default()).await?;
+        }
+        let Some(last) = last else { return Ok(()) };
         let (mark, incarnation) = (last.mark(led).await?, incarnation_of(last.producer));
         let passed = |it: &mut StoredFeed| {
             (it.has_begun, it.incarnation, it.passed_to, it.mark) = (true, incarnation, last.there.next().get(), mark)

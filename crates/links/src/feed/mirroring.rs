@@ -27,7 +27,7 @@ impl Feed {
             end = Offset::new(first.piece.start);
         }
         loop {
-            let round = self.round(first, &mut slot).await;
+            let round = self.round(first, &mut slot).await?;
             slot = self.keeping(slot, self.mirror_round(led, &round.deliveries, &mut end)).await?;
             if let (Job::Switch { generation }, Some(last)) = (self.assigned.job, round.deliveries.last()) {
                 self.check_switch(&last.piece, generation).await?;

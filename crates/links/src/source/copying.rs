@@ -12,7 +12,7 @@ use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
-use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
+use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant, Gap};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
@@ -151,7 +151,14 @@ impl Sender {
         if stream.stored.identity != want.identity {
             return Err(State::Recreated.because("the source has another stream of this name").into());
         }
-        let agreed = PartitionId::new(want.partition).and_then(|id| stream.agreed.partition(id)).ok_or_else(gone)?;
+        let Some(agreed) = PartitionId::new(want.partition).and_then(|id| stream.agreed.partition(id)) else {
+            if want.is_merge || stream.stored.mirrored.is_some() {
+                return Err(gone().into());
+            }
+            // By this gap, all that the caller has in the partition are strays.
+            let gaps = vec![Gap::default()];
+            return Err(CopyStop { gaps, ..State::Parted.because("the source has no such partition").into() });
+        };
         match self.links.broker.reading().led(&allowed, &want.stream, want.partition.cast_signed()) {
             _ if agreed.paused && !agreed.paused_itself => {
                 Err(State::Refused.because("the partition is paused in the source: resume it there").into())

@@ -241,3 +241,17 @@ async fn strays_that_two_clusters_have_are_published_once() {
     us.publish("orders", "b").await;
     us.until_values("orders", "a b").await;
 }
+
+#[tokio::test]
+async fn a_partition_that_the_new_source_lacks_has_only_strays() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.proxy.cut(true);
+    eu.client.add_partitions("orders", 2).await.unwrap();
+    eu.run("publish orders late --partition 1").await;
+    us.run("links takeover orders --yes").await;
+    eu.proxy.cut(false);
+    eu.until_state("orders", "parted").await;
+    eu.until_output("links strays orders --publish", "orders/1 0 to 0 were published").await;
+    us.until_values("orders", "late").await;
+}

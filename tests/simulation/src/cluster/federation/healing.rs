@@ -52,7 +52,7 @@ impl Federation {
         self.apply_remedies();
         if self.plan.is_rough {
             // A mirror that is ahead of another mirror waits until that one has passed it.
-            (0..10).for_each(|_| drop(self.publish(false)));
+            (0..40).for_each(|_| drop(self.publish(false)));
             self.force_elections(0);
             self.sites[0].stream().is_none().then(|| self.create_stream(0));
         }

@@ -98,7 +98,7 @@ impl Federation {
         let status = std::mem::take(&mut self.reports.lock().status);
         for (site, row) in status.iter().flat_map(|(site, rows)| rows.iter().map(move |row| (*site, row))) {
             let change = match (row.state.as_str(), self.plan.kind) {
-                ("missed", _) | ("parted" | "recreated", Kind::Merge(_)) => Change::Accept(true),
+                ("missed" | "two-writers", _) | ("parted" | "recreated", Kind::Merge(_)) => Change::Accept(true),
                 ("parted" | "recreated", _) => Change::Reset(true),
                 ("clock", _) => {
                     self.count("stops for a clock");
@@ -106,7 +106,11 @@ impl Federation {
                 }
                 _ => continue,
             };
-            self.count(if row.state == "missed" { "gaps accepted" } else { "partings" });
+            self.count(match row.state.as_str() {
+                "missed" => "gaps accepted",
+                "two-writers" => "rivals shown",
+                _ => "partings",
+            });
             self.command(site, STREAM, change);
         }
         self.survey();

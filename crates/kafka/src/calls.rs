@@ -7,6 +7,7 @@ mod configs;
 mod consumer_groups;
 mod create_topics;
 mod fetch;
+mod fetch_session;
 mod group_admin;
 mod group_members;
 mod group_offsets;
@@ -36,6 +37,7 @@ use liftbridge_kafka_codec::{APIS, Call, Frame, Reader, RequestHeader, messages 
 use liftbridge_pool::{ALLOWANCE_BYTES, Claim};
 
 use crate::session::{Client, Closing, Session};
+pub(crate) use fetch_session::{FetchSession, SessionBytes};
 pub(crate) use sequences::Sequences;
 
 /// The response to one request.

@@ -96,6 +96,7 @@ impl KafkaListener {
     pub async fn serve(&mut self, broker: &Broker, gate: Gate) {
         let context = Arc::new(Context {
             topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
+            fetch_sessions: crate::calls::SessionBytes::default(),
             metrics: Metrics::new(),
             share_groups: crate::share_groups::ShareGroups::new(),
             config: self.config.clone(),

@@ -14,7 +14,7 @@ use liftbridge_gate::{Caller, Delay, Meter, Need, Pass, Visitor};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use tracing::warn;
 
-use crate::calls::Sequences;
+use crate::calls::{FetchSession, Sequences};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::offer::Offer;
@@ -60,6 +60,7 @@ pub(crate) struct Client {
     /// No request is read until it is over.
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
+    pub(crate) fetch_session: FetchSession,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
     pub(crate) number: u64,
 }
@@ -143,6 +144,7 @@ impl Session {
             fetched: caller.meter(Limit::Fetch),
             requests,
             sequences: Sequences::default(),
+            fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,
         }
     }

@@ -1,7 +1,4 @@
 //! `Fetch`: reads batches, and waits until there are enough.
-//!
-//! There are no fetch sessions. Every response has the session id 0 and all requested partitions, which every client
-//! accepts.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -73,8 +70,8 @@ struct Gathered {
 }
 
 pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i16) -> (Response, Vec<ReadBatches>) {
-    if request.session_epoch > 0 {
-        return (Response { error_code: ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ..Response::default() }, Vec::new());
+    if let Err(error_code) = client.fetch_session.complete(&mut request) {
+        return (Response { error_code, ..Response::default() }, Vec::new());
     }
     let (mut names, mut readings, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
     merge_repeated(&mut request.topics);
@@ -104,7 +101,9 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
     }
     let delays = [client.fetched.settle(), client.requests.spend(1)];
     let throttle_time_ms = client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected));
-    (Response { throttle_time_ms, responses, ..Response::default() }, gathered.reads)
+    let mut response = Response { throttle_time_ms, responses, ..Response::default() };
+    client.fetch_session.shorten(&mut response);
+    (response, gathered.reads)
 }
 
 /// Leaves one entry for each partition. As in Kafka, it has the place of the first entry and the values of the last.

@@ -138,6 +138,7 @@ impl Gauge {
 
     /// Returns the source's end if a copy has just stopped before it.
     pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) -> Option<Offset> {
+        let is_first = self.trouble.as_ref().is_some_and(|it| it.detail == ABOUT_TO_BEGIN);
         let (state, before) = (trouble.state, self.trouble.replace(trouble).map(|it| it.state));
         if before != Some(state) {
             self.since = now;
@@ -147,7 +148,7 @@ impl Gauge {
         self.call = None;
         let has_stopped = before.is_none() && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
-        (has_stopped && self.next < self.source_end).then_some(self.source_end)
+        ((has_stopped || is_first) && self.next < self.source_end).then_some(self.source_end)
     }
 
     fn measure_lag(&mut self, now: Timestamp) -> u64 {

@@ -56,7 +56,7 @@ impl Links {
                 }
                 Change::SwitchWithinMs(within) => self.switch(&stream, Duration::from_millis(*within)).await,
                 Change::Rejoin(_) => self.rejoin(&stream).await,
-                Change::Accept(_) => self.accept(&stream).await,
+                Change::Accept(_) => self.accept(&stream, is_pattern).await,
                 Change::Reset(_) => self.reset(&stream, is_trial).await,
                 Change::Strays(publishes) => self.strays(&stream, *publishes).await,
                 Change::Add(_) | Change::Remove(_) | Change::Mirror(_) | Change::Merge(_) => Ok(Vec::new()),

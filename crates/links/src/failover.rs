@@ -86,8 +86,10 @@ impl Links {
             return Ok(Vec::new());
         }
         // A restored copy has no generation. A takeover that this cluster has refused may have a lower one.
-        let is_later =
-            |it: &SourceStream| it.generation >= own.generation.max(1) || it.rival_cluster == self.broker.cluster_id();
+        let is_later = |it: &SourceStream| {
+            it.generation >= own.generation.max(1)
+                || own.mirrored.is_none() && it.rival_cluster == self.broker.cluster_id()
+        };
         for link in self.links() {
             let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
             let described =
@@ -108,7 +110,7 @@ impl Links {
     }
 
     /// Lets a copy go on after it has missed messages, or after the source of a merge has changed.
-    pub(crate) async fn accept(&self, stream: &Stream) -> Lines {
+    pub(crate) async fn accept(&self, stream: &Stream, is_pattern: bool) -> Lines {
         let (name, mut lines) = (stream.name(), Vec::new());
         for (partition, _) in stream.agreed.numbered_partitions() {
             let feeds = self.notes(stream, partition).stored.feeds;
@@ -121,7 +123,10 @@ impl Links {
             });
             noted.await?;
         }
-        lines.extend(self.accept_demoted_rival(stream).await?);
+        // The warning about two writers must not end by the way.
+        if lines.is_empty() && !is_pattern {
+            lines.extend(self.accept_demoted_rival(stream).await?);
+        }
         for merged in &stream.stored.merged {
             let Some(link) = self.link_to(&merged.cluster_id) else { continue };
             let described = self.describe_source(&link, &merged.stream).await.into_iter().flat_map(|it| it.streams);
@@ -147,7 +152,7 @@ impl Links {
             return Ok(None);
         }
         let changed = self.change_stream(stream.name(), |it| {
-            it.stored.rival = None;
+            it.stored.rival.take_if(|present| present == rival);
             Ok(())
         });
         changed.await.map(|it| Some(format!("{}  leaves `{}` alone", it.name(), link.name)))

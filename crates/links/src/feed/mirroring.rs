@@ -142,6 +142,12 @@ impl Feed {
         stop: CopyStop,
     ) -> Result<(Slot, Delivery), Trouble> {
         let (partition, theirs) = (self.assigned.partition, gaps::before(&stop.gaps, end));
+        // A server that lags may not know a new partition yet. Only a former source can have one of its own.
+        let has_compared =
+            self.links.notes(&self.stream, partition).stored.compared_after == self.stream.former_generation();
+        if has_compared && stop.gaps == [Gap::default()] {
+            return Err(stop.into());
+        }
         let parted = gaps::fork(own, &theirs, end).unwrap_or(end)..end;
         let strays = gaps::strays(own, &parted);
         let noted = self.links.note(&self.stream, partition, |notes| {

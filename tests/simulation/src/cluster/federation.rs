@@ -21,6 +21,7 @@ use liftbridge_metadata_raft::ClusterState;
 use liftbridge_proto::v1::change_link_request::Change;
 use liftbridge_proto::v1::{LinkAddress, LinkPattern};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use self::clients::{Published, Reports};
 use self::history::Ledger;
@@ -51,6 +52,8 @@ pub(super) struct Federation {
     reports: Arc<Mutex<Reports>>,
     ledger: Ledger,
     taken_over_at: Duration,
+    /// Open transactions. Each goes on at its time, when its sender is dropped.
+    pauses: Vec<(Duration, oneshot::Sender<()>)>,
     trace: Trace,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -64,8 +67,8 @@ impl Simulated for Federation {
         let mut dice = Dice::new(seed);
         let (plan, area) = (Plan::roll(seed, &mut dice), WideArea::new(dice.number()));
         let sites = (0..plan.sites).map(|index| Site::new(index, &plan, &area, &mut dice)).collect();
-        let (now, published, reports, ledger, taken_over_at, trace, counts) = Default::default();
-        Self { dice, plan, now, sites, area, published, reports, ledger, taken_over_at, trace, counts }
+        let (now, published, reports, ledger, taken_over_at, pauses, trace, counts) = Default::default();
+        Self { dice, plan, now, sites, area, published, reports, ledger, taken_over_at, pauses, trace, counts }
     }
 
     fn found(&mut self) -> Result<(), String> {
@@ -167,6 +170,7 @@ impl Federation {
     /// Lets some time pass on all servers, and looks at what they have committed.
     fn beat(&mut self, pause: Duration) -> Result<(), String> {
         self.now += pause;
+        self.pauses.retain(|(end, _)| *end > self.now);
         for load in self.area.arrivals(self.now) {
             match load {
                 Load::Call { site, server, serve } => self.sites[site].serve(server, serve),

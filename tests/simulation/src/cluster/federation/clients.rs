@@ -9,6 +9,7 @@ use liftbridge_broker::{CursorName, KafkaMove, MoveKafkaGroup, PositionKind, Pos
 use liftbridge_proto::v1::LinkedStreamStatus;
 use liftbridge_transactions::{Dialect, LastMessage, Outcome};
 use liftbridge_types::{Offset, PartitionId, Sequence, Stamp, StreamId};
+use tokio::sync::oneshot;
 
 use super::{Federation, STREAM};
 use crate::cluster::parcel::{Encoding, Parcel};
@@ -92,7 +93,9 @@ impl Federation {
         let told = format!("publish {numbers:?} in site {site}, partition {partition}, {outcome:?}");
         let target = Target { name: stream.name.clone(), key: PartitionKey { stream: stream.id, partition: id } };
         let dialect = [Dialect::Native, Dialect::Kafka2][self.dice.index(2)];
-        let pause = Duration::from_millis(self.dice.below(4000) >> self.dice.below(6));
+        let (length, (hold, pause)) =
+            (Duration::from_millis(self.dice.below(4000) >> self.dice.below(6)), oneshot::channel());
+        self.pauses.extend(is_transaction.then_some((self.now + length, hold)));
         self.sites[site].serve(server, |client| async move {
             let is_acked = match outcome {
                 Some(outcome) => {
@@ -157,7 +160,7 @@ async fn transact(
     dialect: Dialect,
     target: Target,
     mut parcel: Parcel,
-    pause: Duration,
+    pause: oneshot::Receiver<()>,
     outcome: Outcome,
 ) -> Option<Outcome> {
     let Acted::Opened(producer) = client.act(dialect, None, Act::Open { timeout: Duration::from_secs(3) }).await else {
@@ -167,7 +170,7 @@ async fn transact(
     let sequence = Sequence::default().plus(parcel.count()).previous();
     let last = LastMessage { stream: STREAM.to_owned(), partition: target.key.partition, sequence };
     matches!(client.act(dialect, Some(producer), Act::Write(target, parcel)).await, Acted::Stored).then_some(())?;
-    tokio::time::sleep_until(tokio::time::Instant::now() + pause).await;
+    let _ = pause.await;
     let end = Act::End(outcome, Vec::from_iter((dialect == Dialect::Native).then_some(last)));
     matches!(client.act(dialect, Some(producer), end).await, Acted::Ended(_)).then_some(outcome)
 }

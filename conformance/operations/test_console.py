@@ -52,6 +52,12 @@ def press(scope, name):
     scope.get_by_role("button", name=name, exact=True).click()
 
 
+def follow(page, link, heading):
+    """The last page stays until the next one is drawn, and may have a field or a button of the same name."""
+    page.get_by_role("link", name=link).click()
+    expect(page.get_by_role("heading", name=heading, level=1)).to_be_visible()
+
+
 def cell(page, text):
     return page.get_by_role("cell", name=text, exact=True)
 
@@ -113,7 +119,7 @@ def test_the_daily_work_by_mouse(page, server):
     press(page, "Create a stream")
     page.get_by_label("Name", exact=True).fill("orders")
     press(page, "Create")
-    page.get_by_role("link", name="Publish a message").click()
+    follow(page, "Publish a message", "Publish")
     page.get_by_label("Key", exact=True).fill("ada")
     page.get_by_label("Value", exact=True).fill("first")
     press(page, "Publish")
@@ -144,7 +150,7 @@ def test_the_daily_work_by_mouse(page, server):
     press(page, "Move")
     wait_until(lambda: position(server, "billing") == "0", "the new position")
 
-    page.get_by_role("link", name="orders").click()
+    follow(page, "orders", "orders")
     press(page, "Delete")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_text("That is not the name of this stream.")).to_be_visible()

@@ -109,7 +109,7 @@ pub use liftbridge_groups::cursors::{
 };
 pub use liftbridge_groups::kafka::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,
-    MoveKafkaGroup, partition_of_kafka_group,
+    MoveKafkaGroup, OffsetSource, partition_of_kafka_group,
 };
 pub use liftbridge_groups::members::{
     FetchAssignments, FetchAssignmentsError, GroupAssignment, GroupDescription, JoinGroup, LeaveGroup,

@@ -38,7 +38,7 @@ pub use heartbeats::{Beat, Heard};
 pub use offsets::METADATA_BYTES_MAX;
 pub use operators::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,
-    MoveKafkaGroup, partition_of_kafka_group,
+    MoveKafkaGroup, OffsetSource, partition_of_kafka_group,
 };
 pub use record::{Committed, KeptOffset, Profile, Protocol, Topic};
 pub use rules::GroupRules;

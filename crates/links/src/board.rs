@@ -14,7 +14,6 @@ use crate::trouble::{State, Trouble, waiting};
 const RATE_SPAN: Duration = Duration::from_secs(2);
 /// A source sends a sign of life each 10 seconds.
 const SILENCE_SHOWN: Duration = Duration::from_secs(15);
-const ABOUT_TO_BEGIN: &str = "the copy is about to begin";
 const DAY: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Default)]
@@ -27,7 +26,7 @@ pub(crate) struct Board {
 impl Board {
     /// The partitions of these mirrors that copy now.
     pub(crate) fn in_step(&self, mirrors: &BTreeSet<u64>) -> Vec<MirroredPartition> {
-        let copies = |gauge: &Gauge| gauge.trouble.is_none() && gauge.silence().is_zero();
+        let copies = |gauge: &Gauge| gauge.condition == Condition::Copying && gauge.silence().is_zero();
         let feeds =
             self.feeds.iter().filter(|(key, gauge)| mirrors.contains(&key.stream.get()) && copies(&gauge.lock()));
         feeds
@@ -44,10 +43,28 @@ pub(crate) struct FeedKey {
     pub(crate) source_partition: u32,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Condition {
+    /// The feed has stored no piece yet, and has not failed.
+    New,
+    Copying,
+    Stopped(Trouble),
+}
+
+impl Condition {
+    fn shown(&self) -> Trouble {
+        match self {
+            Self::New => waiting("the copy is about to begin"),
+            Self::Copying => State::Copying.because(""),
+            Self::Stopped(trouble) => trouble.clone(),
+        }
+    }
+}
+
 /// How one feed is doing.
 #[derive(Debug)]
 pub(crate) struct Gauge {
-    trouble: Option<Trouble>,
+    condition: Condition,
     since: Timestamp,
     /// The call that brings its pieces.
     call: Option<Arc<Life>>,
@@ -86,7 +103,7 @@ impl Spans {
 impl Gauge {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
-            trouble: Some(waiting(ABOUT_TO_BEGIN)),
+            condition: Condition::New,
             since: now,
             call: None,
             source_end: Offset::ZERO,
@@ -104,7 +121,9 @@ impl Gauge {
 
     /// Its source may be another one, which it has not compared its log with yet.
     pub(crate) fn on_new_feed(&mut self) {
-        self.trouble.get_or_insert_with(|| waiting(ABOUT_TO_BEGIN));
+        if self.condition == Condition::Copying {
+            self.condition = Condition::New;
+        }
     }
 
     /// Each attempt begins at another server of the source.
@@ -125,7 +144,7 @@ impl Gauge {
 
     /// `time` is that of the piece's last message.
     pub(crate) fn on_piece(&mut self, piece: &CopyPiece, bytes: u64, time: Option<Timestamp>, now: Timestamp) {
-        if self.trouble.take().is_some() {
+        if std::mem::replace(&mut self.condition, Condition::Copying) != Condition::Copying {
             self.since = now;
         }
         (self.next, self.source_end) = (Offset::new(piece.next), Offset::new(piece.end));
@@ -138,17 +157,16 @@ impl Gauge {
 
     /// Returns the source's end if a copy has just stopped before it.
     pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) -> Option<Offset> {
-        let is_first = self.trouble.as_ref().is_some_and(|it| it.detail == ABOUT_TO_BEGIN);
-        let (state, before) = (trouble.state, self.trouble.replace(trouble).map(|it| it.state));
-        if before != Some(state) {
+        let (state, before) = (trouble.state, std::mem::replace(&mut self.condition, Condition::Stopped(trouble)));
+        if before.shown().state != state {
             self.since = now;
         }
         let silence = self.silence();
         self.behind_since.get_or_insert(now.minus(silence));
         self.call = None;
-        let has_stopped = before.is_none() && !matches!(state, State::Switching | State::TakingOver);
+        let has_stopped = before == Condition::Copying && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
-        ((has_stopped || is_first) && self.next < self.source_end).then_some(self.source_end)
+        ((has_stopped || before == Condition::New) && self.next < self.source_end).then_some(self.source_end)
     }
 
     fn measure_lag(&mut self, now: Timestamp) -> u64 {
@@ -160,8 +178,9 @@ impl Gauge {
     }
 
     pub(crate) fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
-        let silent = (!self.silence().is_zero()).then(|| waiting("the source is silent"));
-        let Trouble { state, detail } = self.trouble.clone().or(silent).unwrap_or_else(|| State::Copying.because(""));
+        let is_silent = self.condition == Condition::Copying && !self.silence().is_zero();
+        let Trouble { state, detail } =
+            if is_silent { waiting("the source is silent") } else { self.condition.shown() };
         LinkedStreamStatus {
             state: state.name().to_owned(),
             detail,
@@ -200,5 +219,14 @@ mod tests {
         assert_eq!(gauge.on_trouble(waiting("cut"), at(200)), None);
         assert_eq!(lag(&mut gauge, 205), (0, 5000));
         assert_eq!((gauge.status(at(205)).worst_lag_ms, gauge.status(at(205)).restarts), (61_000, 2));
+    }
+
+    #[test]
+    fn a_new_feed_that_fails_before_it_has_stored_a_piece_tells_the_end_of_its_source_once() {
+        let (mut gauge, first) = (Gauge::new(at(100)), CopyPiece { start: 10, end: 30, ..CopyPiece::default() });
+        gauge.on_opened(&first, &Arc::new(Life::new()));
+        assert_eq!(gauge.on_trouble(waiting("cut"), at(101)), Some(Offset::new(30)));
+        assert_eq!(gauge.on_trouble(waiting("still cut"), at(102)), None);
+        assert_eq!(gauge.status(at(102)).restarts, 0);
     }
 }

@@ -50,6 +50,10 @@ pub(crate) struct Life {
 }
 
 impl Life {
+    pub(crate) fn new() -> Self {
+        Self { heard_at: Mutex::new(Instant::now()), failure: OnceLock::new() }
+    }
+
     /// The time since the source has sent anything.
     pub(crate) fn silence(&self) -> Duration {
         self.heard_at.lock().elapsed()
@@ -75,7 +79,7 @@ pub(crate) struct Delivery {
 impl Call {
     pub(crate) fn begin(remote: &Arc<Remote>, address: &str, compresses: bool) -> Self {
         let (orders, ordered) = unbounded_channel();
-        let life = Arc::new(Life { heard_at: Mutex::new(Instant::now()), failure: OnceLock::new() });
+        let life = Arc::new(Life::new());
         let (credit, slots, parts) = Default::default();
         let mut receiver = Receiver {
             remote: Arc::clone(remote),

@@ -222,33 +222,9 @@ impl Feed {
         )
     }
 
-    /// The batches of a piece that begins at `next`, if this cluster can store them.
-    fn batches_of(&self, delivery: &Delivery, next: Offset) -> Result<Vec<Batch>, Trouble> {
-        if let Some(stop) = &delivery.piece.stop {
-            return Err(stop.clone().into());
-        }
-        let (batches, mut end) = (delivery.batches()?, next);
-        let is_joined =
-            batches.iter().all(|it| std::mem::replace(&mut end, it.header().end_offset()) == it.header().base_offset);
-        let ends_right =
-            if batches.is_empty() { delivery.piece.next >= next.get() } else { delivery.piece.next == end.get() };
-        if delivery.piece.start != next.get() || !is_joined || !ends_right {
-            return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
-        }
+    fn message_bytes_max(&self) -> usize {
         let of_topic = self.settings().topic_configs.get("max.message.bytes");
-        let bytes_max = self.links.config.message_bytes_max.max(of_topic.unwrap_or_default());
-        let mut large = batches
-            .iter()
-            .filter(|it| it.bytes().len().max(it.unpacked_bytes()) > bytes_max)
-            .flat_map(Batch::records)
-            .flatten();
-        match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
-            Some(record) => Err(State::Refused.because(format_args!(
-                "message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
-                record.offset
-            ))),
-            None => Ok(batches),
-        }
+        self.links.config.message_bytes_max.max(of_topic.unwrap_or_default())
     }
 
     /// Records that the source has lost these offsets. Fails if the copy has to wait for `links accept`.
@@ -281,6 +257,33 @@ impl Feed {
     fn on_stored(&self, delivery: &Delivery, batches: &[Batch]) {
         let time = batches.last().map(|batch| batch.header().latest_time());
         self.gauge.lock().on_piece(&delivery.piece, delivery.bytes() as u64, time, self.links.here().now());
+    }
+}
+
+/// The batches of a piece that begins at `next`, if this cluster can store them.
+fn batches_of(delivery: &Delivery, next: Offset, bytes_max: usize) -> Result<Vec<Batch>, Trouble> {
+    if let Some(stop) = &delivery.piece.stop {
+        return Err(stop.clone().into());
+    }
+    let (batches, mut end) = (delivery.batches()?, next);
+    let is_joined =
+        batches.iter().all(|it| std::mem::replace(&mut end, it.header().end_offset()) == it.header().base_offset);
+    let ends_right =
+        if batches.is_empty() { delivery.piece.next >= next.get() } else { delivery.piece.next == end.get() };
+    if delivery.piece.start != next.get() || !is_joined || !ends_right {
+        return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
+    }
+    let mut large = batches
+        .iter()
+        .filter(|it| it.bytes().len().max(it.unpacked_bytes()) > bytes_max)
+        .flat_map(Batch::records)
+        .flatten();
+    match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
+        Some(record) => Err(State::Refused.because(format_args!(
+            "message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
+            record.offset
+        ))),
+        None => Ok(batches),
     }
 }
 

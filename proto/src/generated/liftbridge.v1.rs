@@ -17509,6 +17509,9 @@ pub struct CopyStop {
     /// With `parted`: all gaps of the source.
     #[prost(message, repeated, tag = "6")]
     pub gaps: ::prost::alloc::vec::Vec<Gap>,
+    /// With `parted`: this server of the source knows no such partition.
+    #[prost(bool, tag = "7")]
+    pub lacks_partition: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PositionsRequest {

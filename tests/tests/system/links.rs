@@ -5,6 +5,7 @@ mod failover;
 mod merges;
 mod mirrors;
 mod proxy;
+mod rivals;
 
 use std::fmt::Debug;
 use std::net::SocketAddr;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_groups::kafka::{
     Group, Groups, KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
-    KafkaOffsetChanges, MoveKafkaGroup, partition_of_kafka_group,
+    KafkaOffsetChanges, MoveKafkaGroup, OffsetSource, partition_of_kafka_group,
 };
 use liftbridge_keeper::{KeeperError, Shard};
 use liftbridge_metadata_raft::{LogIndex, Stream};
@@ -120,7 +120,7 @@ impl KafkaCalls<'_> {
         }
         let groups = self.make_groups_stream().await?;
         let (groups_partition, changes) = (partition_of_kafka_group(&group, &groups), changes.into_values().collect());
-        let changes = KafkaOffsetChanges { groups_partition, is_restored: false, copy: None, changes, owner };
+        let changes = KafkaOffsetChanges { groups_partition, source: OffsetSource::Operator, changes, owner };
         self.change_offsets(&changes, MOVE_PATIENCE).await
     }
 

@@ -9,7 +9,7 @@ use liftbridge_commitlog::kafka_offset;
 use liftbridge_groups::PositionCopy;
 use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor, SetCursor};
 use liftbridge_groups::kafka::{
-    Group, Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group,
+    Group, Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group,
 };
 use liftbridge_metadata_raft::{Queue, QueuedStream, Stream};
 use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, StreamId, group_of_cursor};
@@ -242,7 +242,7 @@ impl LinkCalls<'_> {
                 metadata: texts.get(partition).cloned().unwrap_or_default(),
             }));
             let changes =
-                KafkaOffsetChanges { groups_partition, is_restored: false, copy: Some(copy), changes, owner: None };
+                KafkaOffsetChanges { groups_partition, source: OffsetSource::Link(copy), changes, owner: None };
             self.broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await?;
         }
         Ok(())

@@ -60,10 +60,8 @@ impl Batch {
         let stamp = self.header.producer.filter(|_| self.role().is_marker())?;
         let producer =
             KafkaProducer { id: stamp.id.cast_signed(), epoch: stamp.epoch.cast_signed(), base_sequence: -1 };
-        // Both begin with the version 0. The value's coordinator epoch is 0, too.
-        let (key, value) = ([0, 0, 0, u8::from(self.role() == BatchRole::Commit)], [0; 6]);
         let mut writer = KafkaWriter::default();
-        writer.push((0, kafka_time(self.header.append_time)), (Some(&key), Some(&value)), std::iter::empty());
+        writer.push_marker(self.role() == BatchRole::Commit, kafka_time(self.header.append_time));
         let head =
             KafkaHead { is_transactional: true, is_control: true, producer: Some(producer), ..KafkaHead::default() };
         Some(writer.finish(kafka_offset(self.header.base_offset), kafka_epoch(self.header.leader_epoch), head))

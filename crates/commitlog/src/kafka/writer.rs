@@ -61,6 +61,13 @@ impl KafkaWriter {
         self.record_count
     }
 
+    /// Adds the record of a marker, which commits or aborts a transaction.
+    pub fn push_marker(&mut self, commits: bool, time: i64) {
+        // Both begin with the version 0. The value's coordinator epoch is 0, too.
+        let (key, value) = ([0, 0, 0, u8::from(commits)], [0; 6]);
+        self.push((0, time), (Some(&key), Some(&value)), std::iter::empty());
+    }
+
     /// The size of the records so far, without compression.
     pub fn bytes(&self) -> usize {
         self.records.len()

@@ -55,14 +55,23 @@ pub struct KafkaMove {
 pub struct KafkaOffsetChanges {
     /// The partition that has all the groups.
     pub groups_partition: i32,
-    /// Whether the offsets come from a backup. Then their groups may have members, which wait for the offsets.
-    pub is_restored: bool,
-    /// Set if a link stores the offsets.
-    pub copy: Option<PositionCopy>,
+    /// Where the offsets come from.
+    pub source: OffsetSource,
     /// The changes.
     pub changes: Vec<KafkaOffsetChange>,
     /// The owner of the new offsets. A restore has none.
     pub owner: Option<Owner>,
+}
+
+/// Where offsets come from that no member has committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSource {
+    /// An operator moves the group.
+    Operator,
+    /// A backup. Its groups may have members, which wait for the offsets.
+    Backup,
+    /// A link copies them.
+    Link(PositionCopy),
 }
 
 /// The new offset of a group in one partition.
@@ -147,14 +156,18 @@ impl Groups {
     /// When an operator's change is not possible. Then none is made.
     pub fn change_offsets(
         &mut self,
-        KafkaOffsetChanges { is_restored, copy, changes, owner, .. }: KafkaOffsetChanges,
+        KafkaOffsetChanges { source, changes, owner, .. }: KafkaOffsetChanges,
         id_of: impl Fn(&str) -> Option<StreamId>,
     ) -> Result<(), KafkaGroupsError> {
         let changes = Vec::from_iter(changes.into_iter().map(OffsetChange::from));
-        if is_restored {
-            self.store_offsets(changes);
-            return Ok(());
-        }
+        let copy = match source {
+            OffsetSource::Operator => None,
+            OffsetSource::Link(copy) => Some(copy),
+            OffsetSource::Backup => {
+                self.store_offsets(changes);
+                return Ok(());
+            }
+        };
         self.move_offsets(changes, owner.as_ref(), copy, |topic, it| counts(topic, it, &id_of)).map_err(|code| {
             match code {
                 ErrorCode::NON_EMPTY_GROUP => KafkaGroupsError::HasMembers,

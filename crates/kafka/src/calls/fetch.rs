@@ -231,8 +231,8 @@ async fn gather(
 /// librdkafka takes an answer with nothing but an empty batch for a message that does not fit, and reports an error
 /// after ten. A mirror has such a batch for each transaction. A marker leads over the same offsets without that.
 fn marker_at_end_of(gap: &KafkaBatch) -> KafkaBatch {
-    let (commit, epoch, mut writer) = ([0, 0, 0, 1], [0; 6], KafkaWriter::default());
-    writer.push((0, 0), (Some(&commit), Some(&epoch)), std::iter::empty());
+    let mut writer = KafkaWriter::default();
+    writer.push_marker(true, 0);
     writer.finish(gap.end_offset() - 1, gap.leader_epoch, KafkaHead { is_control: true, ..KafkaHead::default() })
 }
 

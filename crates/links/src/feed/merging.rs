@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::last_merged::Last;
 use super::rivals::Rivals;
-use super::{Feed, not_stored, unusable};
+use super::{Feed, batches_of, not_stored, unusable};
 use crate::call::Delivery;
 use crate::rules::conflicts::{Conflicts, Rival, Version, incarnation_of, producer_of};
 use crate::rules::marks::mark_in;
@@ -143,9 +143,9 @@ impl Feed {
 
 impl Merge<'_> {
     async fn store_round(&mut self, deliveries: &[Delivery]) -> Result<(), Trouble> {
-        let (mut batches, mut end) = (Vec::new(), self.next);
+        let (mut batches, mut end, bytes_max) = (Vec::new(), self.next, self.feed.message_bytes_max());
         for delivery in deliveries {
-            let (more, next) = (self.feed.batches_of(delivery, end)?, Offset::new(delivery.piece.next));
+            let (more, next) = (batches_of(delivery, end, bytes_max)?, Offset::new(delivery.piece.next));
             if more.is_empty() && next > end {
                 self.store(&std::mem::take(&mut batches), end).await?;
                 self.feed.miss(&(end..next)).await?;

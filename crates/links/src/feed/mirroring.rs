@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{Command, PartitionName, TrimPartition};
 use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
 use liftbridge_types::{Offset, Timestamp};
 
-use super::{Feed, Job, not_stored, settled_end, unusable};
+use super::{Feed, Job, batches_of, not_stored, settled_end, unusable};
 use crate::call::{Delivery, Slot};
 use crate::own_log::mark_before;
 use crate::rules::gaps;
@@ -38,9 +38,9 @@ impl Feed {
     }
 
     async fn mirror_round(&self, led: &LedPartition, deliveries: &[Delivery], end: &mut Offset) -> Result<(), Trouble> {
-        let mut pending = Vec::new();
+        let (mut pending, bytes_max) = (Vec::new(), self.message_bytes_max());
         for delivery in deliveries {
-            let (batches, next) = (self.batches_of(delivery, *end)?, Offset::new(delivery.piece.next));
+            let (batches, next) = (batches_of(delivery, *end, bytes_max)?, Offset::new(delivery.piece.next));
             self.note_gaps(&delivery.piece).await?;
             if batches.is_empty() && next > *end {
                 self.store(&mut pending).await?;
@@ -145,10 +145,11 @@ impl Feed {
         // A server that lags may not know a new partition yet. Only a former source can have one of its own.
         let has_compared =
             self.links.notes(&self.stream, partition).stored.compared_after == self.stream.former_generation();
-        if has_compared && stop.gaps == [Gap::default()] {
+        if has_compared && stop.lacks_partition {
             return Err(stop.into());
         }
-        let parted = gaps::fork(own, &theirs, end).unwrap_or(end)..end;
+        let fork = if stop.lacks_partition { Some(Offset::ZERO) } else { gaps::fork(own, &theirs, end) };
+        let parted = fork.unwrap_or(end)..end;
         let strays = gaps::strays(own, &parted);
         let noted = self.links.note(&self.stream, partition, |notes| {
             notes.stored.compared_after = self.stream.former_generation();

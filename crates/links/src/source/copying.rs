@@ -12,7 +12,7 @@ use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
-use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant, Gap};
+use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
@@ -155,9 +155,8 @@ impl Sender {
             if want.is_merge || stream.stored.mirrored.is_some() {
                 return Err(gone().into());
             }
-            // By this gap, all that the caller has in the partition are strays.
-            let gaps = vec![Gap::default()];
-            return Err(CopyStop { gaps, ..State::Parted.because("the source has no such partition").into() });
+            let stop = State::Parted.because("the source has no such partition").into();
+            return Err(CopyStop { lacks_partition: true, ..stop });
         };
         match self.links.broker.reading().led(&allowed, &want.stream, want.partition.cast_signed()) {
             _ if agreed.paused && !agreed.paused_itself => {

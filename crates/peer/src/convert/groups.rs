@@ -1,8 +1,8 @@
 //! Converts the streams of groups, and changes of the offsets of Kafka's groups.
 
 use liftbridge_auth::Owner;
-use liftbridge_broker::PositionCopy;
 use liftbridge_broker::{GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges};
+use liftbridge_broker::{OffsetSource, PositionCopy};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::kafka_offset_changes_answer::Outcome;
 use liftbridge_types::StreamId;
@@ -18,7 +18,7 @@ pub(crate) fn group_streams(wire: v1::GroupStreamsAnswer) -> Vec<GroupStream> {
 }
 
 pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffsetChanges {
-    let KafkaOffsetChanges { groups_partition, is_restored, copy, changes, owner } = changes;
+    let KafkaOffsetChanges { groups_partition, source, changes, owner } = changes;
     let change = |KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| v1::KafkaOffsetChange {
         group,
         stream,
@@ -29,8 +29,11 @@ pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffse
     };
     v1::KafkaOffsetChanges {
         groups_partition,
-        restored: is_restored,
-        copy_replaces_own: copy.map(|it| it.replaces_own),
+        restored: source == OffsetSource::Backup,
+        copy_replaces_own: match source {
+            OffsetSource::Link(copy) => Some(copy.replaces_own),
+            OffsetSource::Operator | OffsetSource::Backup => None,
+        },
         changes: changes.into_iter().map(change).collect(),
         owner: owner.as_ref().map_or("", Owner::as_str).to_owned(),
     }
@@ -47,8 +50,12 @@ pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges
         metadata,
     };
     let (changes, owner) = (changes.into_iter().map(change).collect(), Owner::parse(&owner));
-    let copy = copy_replaces_own.map(|replaces_own| PositionCopy { replaces_own });
-    KafkaOffsetChanges { groups_partition, is_restored: restored, copy, changes, owner }
+    let source = match copy_replaces_own {
+        _ if restored => OffsetSource::Backup,
+        Some(replaces_own) => OffsetSource::Link(PositionCopy { replaces_own }),
+        None => OffsetSource::Operator,
+    };
+    KafkaOffsetChanges { groups_partition, source, changes, owner }
 }
 
 pub(crate) fn wire_offsets_changed(changed: Result<(), KafkaGroupsError>) -> v1::KafkaOffsetChangesAnswer {

@@ -149,6 +149,26 @@ async fn a_source_that_has_lost_its_end_and_has_written_again_has_parted() {
 }
 
 #[tokio::test]
+async fn a_server_of_the_source_that_does_not_know_a_new_partition_yet_makes_no_strays() {
+    let (eu, us) = mirrored("").await;
+    let earlier = TempDir::new().unwrap();
+    eu.server.signal(rustix::process::Signal::STOP);
+    damage::copy_tree(&eu.server.data, &earlier.path().join("data"));
+    eu.server.signal(rustix::process::Signal::CONT);
+    eu.client.add_partitions("orders", 2).await.unwrap();
+    eu.run("publish orders a --partition 1").await;
+    us.until_output("subscribe orders --partition 1 --values", "a").await;
+    let lagging = Server::start(&earlier.path().join("data")).await;
+    eu.proxy.lead_to(lagging.grpc);
+    us.until_output("links status", "the source has no such partition").await;
+    assert_eq!(us.run("links strays orders").await, "There are no strays.\n");
+    eu.proxy.lead_to(eu.server.grpc);
+    eu.run("publish orders b --partition 1").await;
+    us.until_output("subscribe orders --partition 1 --values", "a b").await;
+    us.until_state("orders", "copying").await;
+}
+
+#[tokio::test]
 async fn a_message_above_the_limit_here_stops_the_copy() {
     let (eu, us) = tokio::join!(
         Site::start(),

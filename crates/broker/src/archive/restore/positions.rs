@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use liftbridge_groups::cursors::{CursorName, stored_cursor};
-use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, partition_of_kafka_group};
+use liftbridge_groups::kafka::{
+    KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group,
+};
 use liftbridge_metadata_raft::CataloguedCursor;
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, Timestamp, group_of_cursor};
@@ -157,8 +159,7 @@ async fn store_for_kafka(broker: &Broker, offsets: Vec<KafkaOffsetChange>) -> Re
         for some in offsets.chunks(STORED_TOGETHER) {
             let changes = KafkaOffsetChanges {
                 groups_partition,
-                is_restored: true,
-                copy: None,
+                source: OffsetSource::Backup,
                 changes: some.to_vec(),
                 owner: None,
             };

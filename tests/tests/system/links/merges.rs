@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use liftbridge_client::{AckPolicy, Outgoing};
+use liftbridge_tests::server::Options;
 
 use super::{Site, messages, until, values};
 
@@ -106,7 +107,9 @@ async fn a_merge_goes_on_with_a_source_that_was_created_again_once_that_is_accep
 
 #[tokio::test]
 async fn compaction_and_a_restart_neither_repeat_a_merge_nor_send_its_messages_back() {
-    let (a, b) = tokio::join!(Site::start(), Site::start());
+    // Otherwise the last messages are compacted only if they happen to be half of the log.
+    let compacts_all = Options::default().with_config("streams.compact.max.lag: 1s");
+    let (a, b) = tokio::join!(Site::start(), Site::start_with(compacts_all));
     a.run("streams create stream --compact-enabled true").await;
     b.run("streams create stream --compact-enabled true --segment-max-bytes 1 --cleaner-interval 100ms").await;
     b.link("a", &a).await;

@@ -1,6 +1,7 @@
 //! What the feeds and stewards on this server have last seen.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +71,8 @@ pub(crate) struct Gauge {
     call: Option<Arc<Life>>,
     pub(crate) source_end: Offset,
     next: Offset,
+    /// Whether the source's end was noted since the last stored piece.
+    is_end_noted: bool,
     /// The time of the last copied message while there are more, or that of the last contact.
     behind_since: Option<Timestamp>,
     pub(crate) copied_bytes: u64,
@@ -108,6 +111,7 @@ impl Gauge {
             call: None,
             source_end: Offset::ZERO,
             next: Offset::ZERO,
+            is_end_noted: false,
             behind_since: Some(now),
             copied_bytes: 0,
             missed_offsets: 0,
@@ -147,7 +151,7 @@ impl Gauge {
         if std::mem::replace(&mut self.condition, Condition::Copying) != Condition::Copying {
             self.since = now;
         }
-        (self.next, self.source_end) = (Offset::new(piece.next), Offset::new(piece.end));
+        (self.next, self.source_end, self.is_end_noted) = (Offset::new(piece.next), Offset::new(piece.end), false);
         self.behind_since = time.or(self.behind_since).or(Some(now));
         self.measure_lag(now);
         self.behind_since = self.behind_since.filter(|_| self.next < self.source_end);
@@ -155,8 +159,7 @@ impl Gauge {
         self.rate.at(now, RATE_SPAN)[1] += bytes;
     }
 
-    /// Returns the source's end if a copy has just stopped before it.
-    pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) -> Option<Offset> {
+    pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) {
         let (state, before) = (trouble.state, std::mem::replace(&mut self.condition, Condition::Stopped(trouble)));
         if before.shown().state != state {
             self.since = now;
@@ -166,7 +169,22 @@ impl Gauge {
         self.call = None;
         let has_stopped = before == Condition::Copying && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
-        ((has_stopped || before == Condition::New) && self.next < self.source_end).then_some(self.source_end)
+    }
+
+    /// The source's end if the copy stands before it. It is noted once for each stop, because that is a write.
+    pub(crate) fn end_to_note(&self) -> Option<Offset> {
+        (!self.is_end_noted && self.next < self.source_end).then_some(self.source_end)
+    }
+
+    pub(crate) fn on_end_noted(&mut self) {
+        self.is_end_noted = true;
+    }
+
+    /// Takes what an earlier leader has noted as missing, unless the source has told this one.
+    pub(crate) fn recall(&mut self, missing: Range<Offset>) {
+        if self.source_end == Offset::ZERO && !missing.is_empty() {
+            (self.next, self.source_end) = (missing.start, missing.end);
+        }
     }
 
     fn measure_lag(&mut self, now: Timestamp) -> u64 {
@@ -212,21 +230,30 @@ mod tests {
         let lag = |gauge: &mut Gauge, now| (gauge.status(at(now)).lag_messages, gauge.status(at(now)).lag_ms);
         gauge.on_piece(&piece(10, 30), 1, Some(at(40)), at(100));
         assert_eq!(lag(&mut gauge, 101), (20, 61_000));
-        assert_eq!(gauge.on_trouble(waiting("cut"), at(102)), Some(Offset::new(30)));
-        assert_eq!(gauge.on_trouble(waiting("still cut"), at(103)), None);
+        gauge.on_trouble(waiting("cut"), at(102));
+        gauge.on_trouble(waiting("still cut"), at(103));
         gauge.on_piece(&piece(30, 30), 1, Some(at(99)), at(104));
         assert_eq!(lag(&mut gauge, 200), (0, 0));
-        assert_eq!(gauge.on_trouble(waiting("cut"), at(200)), None);
+        gauge.on_trouble(waiting("cut"), at(200));
+        assert_eq!(gauge.end_to_note(), None);
         assert_eq!(lag(&mut gauge, 205), (0, 5000));
         assert_eq!((gauge.status(at(205)).worst_lag_ms, gauge.status(at(205)).restarts), (61_000, 2));
     }
 
     #[test]
-    fn a_new_feed_that_fails_before_it_has_stored_a_piece_tells_the_end_of_its_source_once() {
+    fn the_end_of_the_source_is_noted_once_for_each_stop_and_another_leader_recalls_it() {
         let (mut gauge, first) = (Gauge::new(at(100)), CopyPiece { start: 10, end: 30, ..CopyPiece::default() });
+        gauge.on_trouble(waiting("no leader"), at(100));
         gauge.on_opened(&first, &Arc::new(Life::new()));
-        assert_eq!(gauge.on_trouble(waiting("cut"), at(101)), Some(Offset::new(30)));
-        assert_eq!(gauge.on_trouble(waiting("still cut"), at(102)), None);
-        assert_eq!(gauge.status(at(102)).restarts, 0);
+        gauge.on_trouble(waiting("cut"), at(101));
+        assert_eq!(gauge.end_to_note(), Some(Offset::new(30)));
+        gauge.on_end_noted();
+        assert_eq!(gauge.end_to_note(), None);
+        gauge.on_piece(&CopyPiece { next: 20, end: 40, ..first }, 1, None, at(102));
+        assert_eq!(gauge.end_to_note(), Some(Offset::new(40)));
+
+        let mut later = Gauge::new(at(103));
+        later.recall(Offset::new(20)..Offset::new(40));
+        assert_eq!(later.status(at(103)).lag_messages, 20);
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use liftbridge_broker::LinkError;
 use liftbridge_metadata_raft::{Command, DeleteStream};
 use liftbridge_proto::v1::stored_stream::Handover;
-use liftbridge_proto::v1::{LinkPattern, LinkedStreamStatus, SourceStream};
+use liftbridge_proto::v1::{LinkPattern, LinkedStreamStatus};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use crate::Links;
 use crate::rules::roles;
 use crate::steward::{Chosen, chosen_by, refused};
-use crate::stored::Stream;
+use crate::stored::{Link, Stream};
 
 /// More than a source takes between its last contact and its end.
 const SKIPPED_OFFSETS: u64 = 1 << 24;
@@ -85,19 +85,15 @@ impl Links {
         if !self.may_travel(stream.name()) || !own.merged.is_empty() {
             return Ok(Vec::new());
         }
-        // A restored copy has no generation. A takeover that this cluster has refused may have a lower one.
-        let is_later = |it: &SourceStream| {
-            it.generation >= own.generation.max(1)
-                || own.mirrored.is_none() && it.rival_cluster == self.broker.cluster_id()
-        };
         for link in self.links() {
             let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
             let described =
                 self.describe_source(&link, pattern).await.inspect_err(|error| failure = Some(error.clone()));
             let mut copies = described.into_iter().flat_map(|it| it.streams).filter(|it| it.identity == own.identity);
-            writers.extend(copies.find(|it| it.source_cluster.is_empty() && is_later(it)).zip(Some(link)));
+            writers.extend(copies.find(|it| roles::may_follow(own, it, &self.broker.cluster_id())).zip(Some(link)));
         }
-        let Some((writer, link)) = writers.into_iter().max_by_key(|(writer, _)| writer.generation) else {
+        let is_source = |link: &Link| stream.sources_in(&link.stored.cluster_id).next().is_some();
+        let Some((writer, link)) = writers.into_iter().max_by_key(|(it, link)| (it.generation, is_source(link))) else {
             return failure.map_or(Ok(Vec::new()), Err);
         };
         let changed = self.change_stream(stream.name(), |it| {
@@ -123,10 +119,6 @@ impl Links {
             });
             noted.await?;
         }
-        // The warning about two writers must not end by the way.
-        if lines.is_empty() && !is_pattern {
-            lines.extend(self.accept_demoted_rival(stream).await?);
-        }
         for merged in &stream.stored.merged {
             let Some(link) = self.link_to(&merged.cluster_id) else { continue };
             let described = self.describe_source(&link, &merged.stream).await.into_iter().flat_map(|it| it.streams);
@@ -139,6 +131,10 @@ impl Links {
                 changed.await?;
                 lines.push(format!("{name}  goes on with the new {}/{}", link.name, merged.stream));
             }
+        }
+        // The warning about two writers must not end by the way.
+        if lines.is_empty() && !is_pattern {
+            lines.extend(self.accept_demoted_rival(stream).await?);
         }
         Ok(lines)
     }

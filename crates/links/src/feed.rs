@@ -52,8 +52,8 @@ pub(crate) struct Assignment {
     pub(crate) source: Arc<StoredSource>,
     pub(crate) source_partition: u32,
     pub(crate) job: Job,
-    /// It differs if the stream has taken publishers since the last look.
-    pub(crate) source_in: u64,
+    /// It differs if the stream has taken publishers, or has had another source, since the last look.
+    pub(crate) source_changes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,10 +98,13 @@ impl Feed {
             };
             let has_worked = began.elapsed() > STUCK_PAUSE_MAX || self.gauge.lock().copied_bytes > copied_bytes;
             pause = if has_worked { PAUSE_MIN } else { (pause * 2).min(pause_max) };
-            let unreached_end = self.gauge.lock().on_trouble(trouble, self.links.here().now());
-            if let Some(end) = unreached_end {
-                // A takeover needs it, also on another leader.
-                let _ = self.note(|feed| feed.source_end = end.get()).await;
+            self.gauge.lock().on_trouble(trouble, self.links.here().now());
+            // A takeover needs it, also on another leader.
+            let unreached_end = self.gauge.lock().end_to_note();
+            if let Some(end) = unreached_end
+                && self.note(|feed| feed.source_end = end.get()).await.is_ok()
+            {
+                self.gauge.lock().on_end_noted();
             }
             sleep(pause).await;
         }

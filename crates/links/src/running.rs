@@ -104,7 +104,7 @@ impl Links {
                     source,
                     source_partition,
                     job,
-                    source_in: stream.stored.source_in,
+                    source_changes: stream.stored.source_changes,
                 })
             }));
         };

@@ -238,7 +238,7 @@ fn finished(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
         (State::NoWriter, _) => "Unless a switch is under way, run `links takeover` in one of them",
         (State::TwoWriters, _) => {
             "Another cluster may still take publishers: run `links rejoin` in the one that should not. If none does, run \
-             `links accept`"
+             `links accept` with the stream's name"
         }
         _ if row.is_degraded && row.lag_ms > 0 && row.detail.is_empty() => "The lag is above half of the retention",
         _ => "",

@@ -64,11 +64,6 @@ impl Stream {
         self.agreed.name.as_str()
     }
 
-    /// For a former source: the generation in which it took publishers.
-    pub(crate) fn former_generation(&self) -> Option<u64> {
-        self.stored.was_source.then_some(self.stored.source_in)
-    }
-
     /// Its source in that cluster, as a mirror or as a merge.
     pub(crate) fn sources_in(&self, cluster_id: &str) -> impl Iterator<Item = &StoredSource> {
         self.stored.mirrored.iter().chain(&self.stored.merged).filter(move |it| it.cluster_id == cluster_id)

@@ -22,13 +22,10 @@ impl Links {
         stream.agreed.numbered_partitions().flat_map(|(id, _)| self.notes(stream, id).stored.strays).collect()
     }
 
-    /// A former source knows its strays only after it has reached the new one.
+    /// A stream that has a new source knows its strays only after it has reached that.
     pub(crate) fn check_compared(&self, stream: &Stream) -> Result<(), LinkError> {
-        let knows = |(id, _)| self.notes(stream, id).stored.compared_after == stream.former_generation();
-        if !stream.stored.was_source
-            || stream.stored.mirrored.is_none()
-            || stream.agreed.numbered_partitions().all(knows)
-        {
+        let knows = |(id, _)| self.notes(stream, id).stored.compared_after == stream.stored.source_changes;
+        if stream.stored.mirrored.is_none() || stream.agreed.numbered_partitions().all(knows) {
             return Ok(());
         }
         Err(refused("its strays are not known yet, because it has not reached its new source: see `links status`"))

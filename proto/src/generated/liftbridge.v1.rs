@@ -17676,9 +17676,9 @@ pub struct StoredStream {
     /// The settings that it has kept local as a mirror. They stay local in its former source, too.
     #[prost(string, repeated, tag = "14")]
     pub own_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// With `was_source`: the generation in which it took publishers.
+    /// How often it has become the mirror of another cluster than before.
     #[prost(uint64, tag = "15")]
-    pub source_in: u64,
+    pub source_changes: u64,
     /// Whether the mirror was a restored copy before. Its log may have gaps that its partitions have not noted.
     #[prost(bool, tag = "16")]
     pub is_adopted: bool,
@@ -17748,9 +17748,9 @@ pub struct StoredPartition {
     /// For an adopted mirror: whether it has the gaps of its source.
     #[prost(bool, tag = "10")]
     pub knows_gaps: bool,
-    /// The `source_in` of its stream, once it has held its log against the new source. Until then its strays are not known.
-    #[prost(uint64, optional, tag = "7")]
-    pub compared_after: ::core::option::Option<u64>,
+    /// The `source_changes` of its stream when it last held its log against the source. Only then are its strays known.
+    #[prost(uint64, tag = "7")]
+    pub compared_after: u64,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -22,6 +22,7 @@ const GAP_OFFSETS_MAX: u32 = 1 << 30;
 impl Feed {
     pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, Trouble> {
         let mut end = settled_end(led).await?;
+        self.gauge.lock().recall(end..Offset::new(self.notes().source_end));
         let (mut slot, mut first) = self.open_at(led, end).await?;
         if end == Offset::ZERO {
             end = Offset::new(first.piece.start);
@@ -65,7 +66,7 @@ impl Feed {
             };
         let agree = |it: &mut Notes| {
             (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
-            it.stored.compared_after = self.stream.former_generation();
+            it.stored.compared_after = self.stream.stored.source_changes;
         };
         self.links.note(&self.stream, partition, agree).await?;
         if is_first_contact {
@@ -142,9 +143,9 @@ impl Feed {
         stop: CopyStop,
     ) -> Result<(Slot, Delivery), Trouble> {
         let (partition, theirs) = (self.assigned.partition, gaps::before(&stop.gaps, end));
-        // A server that lags may not know a new partition yet. Only a former source can have one of its own.
+        // If this source has had the partition before, the answer is from a server that lags.
         let has_compared =
-            self.links.notes(&self.stream, partition).stored.compared_after == self.stream.former_generation();
+            self.links.notes(&self.stream, partition).stored.compared_after == self.stream.stored.source_changes;
         if has_compared && stop.lacks_partition {
             return Err(stop.into());
         }
@@ -152,7 +153,7 @@ impl Feed {
         let parted = fork.unwrap_or(end)..end;
         let strays = gaps::strays(own, &parted);
         let noted = self.links.note(&self.stream, partition, |notes| {
-            notes.stored.compared_after = self.stream.former_generation();
+            notes.stored.compared_after = self.stream.stored.source_changes;
             let parted = Some(span(partition, &parted));
             if !strays.is_empty() && std::mem::replace(&mut notes.stored.parted, parted) != parted {
                 notes.keep_strays_in_gaps();

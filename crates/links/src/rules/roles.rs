@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use liftbridge_proto::v1::stored_stream::Handover;
-use liftbridge_proto::v1::{DemoteRequest, StoredSource, StoredStream};
+use liftbridge_proto::v1::{DemoteRequest, SourceStream, StoredSource, StoredStream};
 
 /// Changes a stream as another cluster asks. `is_linked` says whether this cluster has a link to that one.
 pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: bool) -> Result<(), String> {
@@ -45,10 +45,22 @@ pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: b
     Ok(())
 }
 
+/// Whether an operator may make a stream the mirror of this copy in another cluster.
+pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: &str) -> bool {
+    // A restored copy has no generation.
+    let is_later = other.generation >= own.generation.max(1);
+    let may = match &own.mirrored {
+        // A writer can give way to a takeover that was refused, whatever its generation.
+        None => is_later || !other.rival_cluster.is_empty(),
+        // If this cluster has refused that takeover, following it would end the only warning about two writers.
+        Some(_) => is_later && (other.rival_cluster != own_cluster || other.generation > own.generation),
+    };
+    may && other.source_cluster.is_empty()
+}
+
 pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &str, generation: u64) {
-    if own.mirrored.is_none() {
-        (own.was_source, own.source_in) = (true, own.generation);
-    }
+    own.was_source |= own.mirrored.is_none();
+    own.source_changes += u64::from(own.mirrored.as_ref().is_none_or(|source| source.cluster_id != cluster_id));
     let options = own.mirrored.take().and_then(|before| before.options);
     let (cluster_id, stream, identity) = (cluster_id.to_owned(), stream.to_owned(), own.identity);
     own.rival.take_if(|rival| rival.cluster_id == cluster_id);

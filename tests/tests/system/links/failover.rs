@@ -255,3 +255,19 @@ async fn a_partition_that_the_new_source_lacks_has_only_strays() {
     eu.until_output("links strays orders --publish", "orders/1 0 to 0 were published").await;
     us.until_values("orders", "late").await;
 }
+
+#[tokio::test]
+async fn a_third_mirror_learns_its_strays_from_its_new_source_before_a_reset_and_keeps_them() {
+    let ((eu, us), asia) = tokio::join!(mirrored(""), Site::start());
+    asia.run(&format!("links add eu --servers {}", eu.server.grpc)).await;
+    asia.run("links mirror eu orders").await;
+    asia.link("us", &us).await;
+    eu.proxy.cut(true);
+    eu.client.add_partitions("orders", 2).await.unwrap();
+    eu.run("publish orders late --partition 1").await;
+    asia.until_output("subscribe orders --partition 1 --values", "late").await;
+    us.run("links takeover orders --yes").await;
+    asia.run("links rejoin orders").await;
+    asia.until_output("links reset orders --yes", "is copied anew").await;
+    asia.until_values("orders.strays", "late").await;
+}

@@ -77,3 +77,42 @@ async fn a_writer_does_not_rejoin_a_detached_copy_of_an_earlier_generation() {
     eu.assert_refuses("links rejoin *", "was taken over").await;
     eu.publish("orders", "still writable").await;
 }
+
+#[tokio::test]
+async fn a_former_source_stays_with_the_first_of_two_writers_of_one_generation() {
+    let ((eu, us), asia) = tokio::join!(mirrored(""), Site::start());
+    asia.run(&format!("links add eu --servers {}", eu.server.grpc)).await;
+    asia.run("links mirror eu orders").await;
+    eu.link("asia", &asia).await;
+    eu.link("us", &us).await;
+    eu.proxy.cut(true);
+    us.run("links takeover orders --yes").await;
+    asia.run("links switch orders").await;
+    eu.proxy.cut(false);
+    us.until_state("orders", "two-writers").await;
+    assert_eq!(eu.run("links rejoin orders").await, "orders  mirrors asia/orders\n");
+    asia.proxy.cut(true);
+    eu.assert_refuses("links rejoin orders", "does not answer").await;
+}
+
+#[tokio::test]
+async fn a_writer_of_a_later_generation_can_give_way_to_a_takeover_that_a_third_cluster_has_refused() {
+    let Rivals { eu: _eu, us, asia } = rivals().await;
+    asia.run("links switch orders").await;
+    asia.link("us", &us).await;
+    assert_eq!(asia.run("links rejoin orders").await, "orders  mirrors us/orders\n");
+}
+
+#[tokio::test]
+async fn accepting_the_new_source_of_a_merge_leaves_the_warning_about_two_writers() {
+    let (Rivals { eu: _eu, us, asia }, edge) = tokio::join!(rivals(), Site::start());
+    asia.run("links switch orders").await;
+    us.run("links accept orders").await;
+    edge.run("streams create orders").await;
+    us.link("edge", &edge).await;
+    us.run("links merge edge orders").await;
+    edge.run("streams delete orders --yes").await;
+    edge.run("streams create orders").await;
+    assert_eq!(us.run("links accept orders").await, "orders  goes on with the new edge/orders\n");
+    us.until_output("links status", "two-writers").await;
+}

@@ -73,7 +73,9 @@ impl Links {
             let missing = match change {
                 Change::Strays(_) => return Ok(said(vec!["There are no strays.".to_owned()])),
                 Change::Accept(_) => "waits for `links accept`",
-                Change::Rejoin(_) => "was taken over by a linked cluster",
+                Change::Rejoin(_) => {
+                    "was taken over later by a linked cluster. `links mirror` moves a mirror to any copy"
+                }
                 _ => "is a mirror",
             };
             return Err(refused(format_args!("{subject} `{name:.255}` {missing}")));

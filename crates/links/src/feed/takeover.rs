@@ -52,7 +52,12 @@ impl Feed {
             let last = self.links.notes(&self.stream, partition).gaps.pop().unwrap_or(gap);
             self.append_gap(end..Offset::new(last.end), None).await?;
         }
-        self.links.note(&self.stream, partition, |notes| notes.stored.ready_in = generation).await?;
+        let ready = self.links.note(&self.stream, partition, |notes| {
+            notes.stored.ready_in = generation;
+            // It says nothing about a later source.
+            notes.stored.feeds.iter_mut().for_each(|feed| feed.source_end = 0);
+        });
+        ready.await?;
         self.gauge.lock().on_trouble(State::TakingOver.because(""), self.links.here().now());
         std::future::pending().await
     }

@@ -50,7 +50,7 @@ pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: 
     // A restored copy has no generation.
     let is_later = other.generation >= own.generation.max(1);
     let may = match &own.mirrored {
-        // A writer can give way to a takeover that was refused, whatever its generation.
+        // A writer can give way to a takeover that its former source has not agreed to, whatever its generation.
         None => is_later || !other.rival_cluster.is_empty(),
         // If this cluster has refused that takeover, following it would end the only warning about two writers.
         Some(_) => is_later && (other.rival_cluster != own_cluster || other.generation > own.generation),
@@ -60,12 +60,17 @@ pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: 
 
 pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &str, generation: u64) {
     own.was_source |= own.mirrored.is_none();
-    own.source_changes += u64::from(own.mirrored.as_ref().is_none_or(|source| source.cluster_id != cluster_id));
-    let options = own.mirrored.take().and_then(|before| before.options);
+    let options = own.mirrored.as_ref().and_then(|before| before.options.clone());
     let (cluster_id, stream, identity) = (cluster_id.to_owned(), stream.to_owned(), own.identity);
     own.rival.take_if(|rival| rival.cluster_id == cluster_id);
-    own.mirrored = Some(StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });
+    set_source(own, StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });
     (own.generation, own.demoted_in, own.handover) = (generation, None, None);
+}
+
+/// A stream that has messages gets a source only here, so that it looks for its strays.
+pub(crate) fn set_source(own: &mut StoredStream, source: StoredSource) {
+    own.source_changes += u64::from(own.mirrored.as_ref().is_none_or(|before| before.cluster_id != source.cluster_id));
+    own.mirrored = Some(source);
 }
 
 /// Begins a switch or a takeover, or gives a switch up.

@@ -11,6 +11,7 @@ use prost::Message;
 
 use crate::Links;
 use crate::rules::conflicts::Conflicts;
+use crate::rules::roles;
 use crate::rules::settings;
 use crate::stored::Stream;
 
@@ -91,7 +92,7 @@ impl Links {
             return Err(refused("this cluster is its source: see `links switch` and `links rejoin`"));
         }
         own.stored.is_adopted |= own.version == 0;
-        own.stored.mirrored = Some(chosen.source());
+        roles::set_source(&mut own.stored, chosen.source());
         self.put_stream(&own, SettingOverrides::default()).await
     }
 

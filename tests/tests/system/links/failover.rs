@@ -257,7 +257,16 @@ async fn a_partition_that_the_new_source_lacks_has_only_strays() {
 }
 
 #[tokio::test]
-async fn a_third_mirror_learns_its_strays_from_its_new_source_before_a_reset_and_keeps_them() {
+async fn a_third_mirror_that_rejoins_keeps_its_strays_in_a_reset() {
+    a_third_mirror_keeps_its_strays_after("links rejoin orders").await;
+}
+
+#[tokio::test]
+async fn a_third_mirror_that_is_given_another_source_keeps_its_strays_in_a_reset() {
+    a_third_mirror_keeps_its_strays_after("links mirror us orders").await;
+}
+
+async fn a_third_mirror_keeps_its_strays_after(command: &str) {
     let ((eu, us), asia) = tokio::join!(mirrored(""), Site::start());
     asia.run(&format!("links add eu --servers {}", eu.server.grpc)).await;
     asia.run("links mirror eu orders").await;
@@ -267,7 +276,7 @@ async fn a_third_mirror_learns_its_strays_from_its_new_source_before_a_reset_and
     eu.run("publish orders late --partition 1").await;
     asia.until_output("subscribe orders --partition 1 --values", "late").await;
     us.run("links takeover orders --yes").await;
-    asia.run("links rejoin orders").await;
+    asia.run(command).await;
     asia.until_output("links reset orders --yes", "is copied anew").await;
     asia.until_values("orders.strays", "late").await;
 }

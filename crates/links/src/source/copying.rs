@@ -141,6 +141,7 @@ impl Sender {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "it runs once for each partition of a call")]
     fn find(&self, want: &CopyWant) -> Result<(Stream, LedPartition), CopyStop> {
         let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream));
         let allowed =

@@ -1,7 +1,8 @@
 // Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus`.
 //
 // Each call does one step: create, publish, read or delete. The steps publish and read print one line with the
-// seconds, the messages and the bytes. The time begins when the clients are connected.
+// seconds, the messages and the bytes. The time begins when the clients are connected. With a rate, publish adds the
+// median and the 99th percentile of the waits for an ack, in seconds.
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,10 +35,12 @@ var (
 	address    = flag.String("address", "", "HOST:PORT of the server")
 	topic      = flag.String("topic", "", "name of the topic")
 	partitions = flag.Int("partitions", 1, "partitions of the topic")
+	replicas   = flag.Int("replicas", 1, "replicas of each partition")
 	flushed    = flag.Bool("flushed", false, "create the topic with flush.messages=1")
 	producers  = flag.Int("producers", 1, "producers that share the messages")
 	batchBytes = flag.Int("batch-bytes", 1_000_000, "most bytes of a batch")
 	messages   = flag.Int("messages", 0, "number of messages")
+	rate       = flag.Int("rate", 0, "messages a second, sent without lingering; 0 = as many as possible")
 	size       = flag.Int("size", 256, "bytes of a message")
 )
 
@@ -71,7 +75,7 @@ func create(ctx context.Context) error {
 		return err
 	}
 	wanted := kmsg.NewCreateTopicsRequestTopic()
-	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = *topic, int32(*partitions), 1
+	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = *topic, int32(*partitions), int16(*replicas)
 	if *flushed {
 		wanted.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
 	}
@@ -120,10 +124,16 @@ func arePartitionsServed(ctx context.Context, client *kgo.Client) bool {
 func publish(ctx context.Context) error {
 	pool := make([]byte, poolBytes+*size)
 	rand.Read(pool)
+	options := []kgo.Opt{kgo.DefaultProduceTopic(*topic), kgo.ProducerBatchMaxBytes(int32(*batchBytes)),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(bufferedRecords)}
+	var waits []time.Duration
+	if *rate > 0 {
+		options = append(options, kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		waits = make([]time.Duration, *messages)
+	}
 	clients := make([]*kgo.Client, *producers)
 	for number := range clients {
-		client, err := connect(ctx, kgo.DefaultProduceTopic(*topic), kgo.ProducerBatchMaxBytes(int32(*batchBytes)),
-			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(bufferedRecords))
+		client, err := connect(ctx, options...)
 		if err != nil {
 			return err
 		}
@@ -136,18 +146,19 @@ func publish(ctx context.Context) error {
 	var running sync.WaitGroup
 	begun := time.Now()
 	for number, client := range clients {
-		running.Go(func() { failures[number] = publishShare(ctx, client, pool, number) })
+		running.Go(func() { failures[number] = publishShare(ctx, client, pool, number, waits) })
 	}
 	running.Wait()
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	report(begun, *messages, *messages**size)
+	report(begun, *messages, *messages**size, waits)
 	return nil
 }
 
-// publishShare sends the messages of the producer with this number, and waits for their acks.
-func publishShare(ctx context.Context, client *kgo.Client, pool []byte, producer int) error {
+// publishShare sends the messages of the producer with this number, and waits for their acks. With a rate, it notes
+// the wait of each message.
+func publishShare(ctx context.Context, client *kgo.Client, pool []byte, producer int, waits []time.Duration) error {
 	var once sync.Once
 	var failure error
 	acked := func(_ *kgo.Record, err error) {
@@ -155,9 +166,19 @@ func publishShare(ctx context.Context, client *kgo.Client, pool []byte, producer
 			once.Do(func() { failure = err })
 		}
 	}
+	begun := time.Now()
 	for message := producer; message < *messages; message += *producers {
-		place := message * stepBytes % poolBytes
-		client.Produce(ctx, &kgo.Record{Value: pool[place : place+*size]}, acked)
+		place, done := message*stepBytes%poolBytes, acked
+		if *rate > 0 {
+			// The wait counts from when the message is due. So a stalled client does not hide a slow server.
+			due := begun.Add(time.Duration(message) * time.Second / time.Duration(*rate))
+			time.Sleep(time.Until(due))
+			done = func(record *kgo.Record, err error) {
+				waits[message] = time.Since(due)
+				acked(record, err)
+			}
+		}
+		client.Produce(ctx, &kgo.Record{Value: pool[place : place+*size]}, done)
 	}
 	if err := client.Flush(ctx); err != nil {
 		return err
@@ -184,7 +205,7 @@ func read(ctx context.Context) error {
 			bytes += len(record.Value)
 		})
 	}
-	report(begun, count, bytes)
+	report(begun, count, bytes, nil)
 	return nil
 }
 
@@ -202,6 +223,12 @@ func remove(ctx context.Context) error {
 	return kerr.ErrorForCode(answer.Topics[0].ErrorCode)
 }
 
-func report(begun time.Time, count, bytes int) {
-	fmt.Println(time.Since(begun).Seconds(), count, bytes)
+func report(begun time.Time, count, bytes int, waits []time.Duration) {
+	figures := []any{time.Since(begun).Seconds(), count, bytes}
+	// In the first fifth, the clients look up the partitions and the server creates their files.
+	if waits = waits[len(waits)/5:]; len(waits) > 0 {
+		slices.Sort(waits)
+		figures = append(figures, waits[len(waits)/2].Seconds(), waits[len(waits)*99/100].Seconds())
+	}
+	fmt.Println(figures...)
 }

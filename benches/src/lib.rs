@@ -16,6 +16,7 @@ mod groups;
 mod grpc;
 mod idempotence;
 mod idle;
+pub mod least_server;
 mod links;
 mod log;
 mod misbehaving;

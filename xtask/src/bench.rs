@@ -18,6 +18,6 @@ pub(crate) struct BenchArguments {
 
 /// Builds the server and the measurements in release mode, and then runs the measurements.
 pub(crate) fn run(arguments: &BenchArguments) -> Result<(), Failure> {
-    let programs = build_programs(&["liftbridged", "ratios", "noop-server", "file-receiver"], true)?;
+    let programs = build_programs(&["liftbridged", "ratios", "noop-server", "file-receiver", "least-server"], true)?;
     run_command(Command::new(programs.join("ratios")).args(&arguments.arguments))
 }

@@ -18,7 +18,7 @@ use crate::versus::ratio::Pair;
 
 /// Compares servers that are already running, side by side in the same rounds.
 ///
-/// Each server gets a new stream with one replica for each measurement. The stream is filled, read
+/// Each server gets a new stream for each measurement. The stream is filled, read
 /// back and deleted. Start the servers by hand, each with its data on the same disk, and stop other programs.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("servers").required(true).multiple(true)))]
@@ -38,6 +38,15 @@ pub struct VersusArguments {
     /// processor time of these clients includes the start of Java.
     #[arg(long, value_name = "DIR", group = "kafka_clients")]
     kafka_home: Option<PathBuf>,
+    /// The program `least-server`, which only syncs what it gets. It shows what the machine allows in each shape.
+    #[arg(long, value_name = "HOST:PORT", requires = "liftbridge_kafka")]
+    least: Option<String>,
+    /// The replicas of each partition. With more than one, the servers are clusters, and only franz-go drives them.
+    #[arg(long, default_value_t = 1, requires = "liftbridge_kafka")]
+    replicas: u16,
+    /// Leaves out the ways to publish whose names have this text. Can be repeated.
+    #[arg(long, value_name = "TEXT")]
+    skip: Vec<String>,
     /// A NATS server with JetStream.
     #[arg(long, value_name = "HOST:PORT", group = "servers")]
     nats: Option<String>,
@@ -74,10 +83,17 @@ pub(super) struct Lineup {
     pub(super) pairs: Vec<Pair>,
 }
 
+/// The rows of one contender.
+struct Names {
+    publishing: String,
+    reading: Option<String>,
+}
+
 impl VersusArguments {
     /// One contender for each server and way to publish.
     pub(super) fn lineup(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {
         let Lineup { mut contenders, pairs } = self.with_franz(runtime, load)?;
+        let franz_count = contenders.len();
         if let Some(address) = &self.liftbridge {
             for way in [Way::Single, Way::Batches] {
                 for ack in [AckPolicy::Leader, AckPolicy::All] {
@@ -93,6 +109,8 @@ impl VersusArguments {
         if let Some(address) = &self.nats {
             contenders.push(Box::new(JetStream::connect(runtime, address, self.nats_synced, load)?));
         }
+        contenders.truncate(if self.replicas > 1 { franz_count } else { usize::MAX });
+        contenders.retain(|it| !self.skip.iter().any(|text| it.publishing().contains(text)));
         Ok(Lineup { contenders, pairs })
     }
 
@@ -101,21 +119,29 @@ impl VersusArguments {
         let (Some(api), Some(address)) = (&self.liftbridge, &self.liftbridge_kafka) else { return Ok(lineup) };
         let (program, client) = (Rc::new(Program::build()?), runtime.block_on(Client::builder([api]).connect())?);
         for shape in SHAPES {
-            let franz = |server, address: &String| {
-                let (program, address, load) = (Rc::clone(&program), address.clone(), load.clone());
-                Box::new(Franz { program, server, address, shape, load, topic: String::new() })
+            let mut add = |server, address: &String| {
+                let (program, address, load, replicas) =
+                    (Rc::clone(&program), address.clone(), shape.load(load), self.replicas);
+                let franz =
+                    Franz { program, server, address, shape, load, replicas, topic: String::new(), ack_waits: None };
+                let names = Names { publishing: franz.publishing(), reading: franz.reading() };
+                lineup.contenders.push(Box::new(franz));
+                names
             };
-            let ours = franz(Server::Liftbridge { runtime: runtime.clone(), client: client.clone() }, address);
-            let (publishing, reading) = (ours.publishing(), ours.reading());
-            lineup.contenders.push(ours);
+            let ours = add(Server::Liftbridge { runtime: runtime.clone(), client: client.clone() }, address);
+            let least = self.least.as_ref().map(|address| add(Server::Least, address).publishing);
             let Some(address) = &self.kafka else { continue };
-            let (kafka, flushed) = (franz(Server::Kafka, address), franz(Server::FlushedKafka, address));
-            lineup.pairs.extend([
-                Pair { ours: publishing.clone(), theirs: kafka.publishing() },
-                Pair { ours: publishing, theirs: flushed.publishing() },
-                Pair { ours: reading, theirs: kafka.reading() },
-            ]);
-            lineup.contenders.extend([kafka as Box<dyn Contender>, flushed]);
+            let (kafka, flushed) = (add(Server::Kafka, address), add(Server::FlushedKafka, address));
+            let pair = |ours: Option<&String>, theirs: Option<&String>| {
+                Some(Pair { ours: ours?.clone(), theirs: theirs?.clone() })
+            };
+            let pairs = [
+                pair(Some(&ours.publishing), Some(&kafka.publishing)),
+                pair(least.as_ref(), Some(&kafka.publishing)),
+                pair(Some(&ours.publishing), Some(&flushed.publishing)),
+                pair(ours.reading.as_ref(), kafka.reading.as_ref()),
+            ];
+            lineup.pairs.extend(pairs.into_iter().flatten());
         }
         Ok(lineup)
     }

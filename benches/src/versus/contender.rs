@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::Failure;
+use crate::versus::load::Load;
 
 /// Work that takes longer has failed: a server waits for messages that it never got, or it is too slow for the number
 /// of messages.
@@ -17,8 +18,12 @@ pub(super) trait Contender {
     /// The name of the server, and how messages are published.
     fn publishing(&self) -> String;
 
-    /// The name of the server, and how messages are read. Contenders that read in the same way share a row.
-    fn reading(&self) -> String;
+    /// The name of the server, and how messages are read. Contenders that read in the same way share a row. `None` if
+    /// they are not read.
+    fn reading(&self) -> Option<String>;
+
+    /// What it publishes.
+    fn load(&self) -> &Load;
 
     /// Creates an empty stream with this name.
     fn create(&mut self, stream: &str) -> Result<Offer, Failure>;
@@ -26,11 +31,23 @@ pub(super) trait Contender {
     /// Publishes all messages and waits for every ack. Returns how long this took.
     fn publish(&mut self) -> Result<Duration, Failure>;
 
+    /// How long the messages of the last [`Self::publish`] have waited for their acks, if that was measured.
+    fn ack_waits(&self) -> Option<AckWaits> {
+        None
+    }
+
     /// Reads all messages back. Fails if any is missing. Returns how long this took.
     fn read(&mut self) -> Result<Duration, Failure>;
 
     /// Deletes the stream.
     fn delete(&mut self) -> Result<(), Failure>;
+}
+
+/// In seconds.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct AckWaits {
+    pub(super) median: f64,
+    pub(super) percentile_99: f64,
 }
 
 /// Whether a server can publish in the way that is asked for.

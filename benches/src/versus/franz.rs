@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use crate::Failure;
-use crate::versus::contender::{Contender, Durability, Offer};
+use crate::versus::contender::{AckWaits, Contender, Durability, Offer};
 use crate::versus::liftbridge::syncs_before_commit;
 use crate::versus::load::Load;
 
@@ -22,13 +22,28 @@ pub(super) struct Shape {
     partitions: u32,
     producers: u32,
     batch_bytes: u32,
+    /// Messages a second. `None` = as many as the server takes.
+    rate: Option<u64>,
 }
 
-pub(super) const SHAPES: [Shape; 3] = [
-    Shape { name: "1 MB batches", partitions: 1, producers: 1, batch_bytes: 1_000_000 },
-    Shape { name: "16 KiB batches", partitions: 1, producers: 1, batch_bytes: 16 * 1024 },
-    Shape { name: "100 partitions", partitions: 100, producers: 4, batch_bytes: 1_000_000 },
+/// How long a shape with a rate runs.
+const PACED_SECONDS: u64 = 5;
+const FULL: Shape = Shape { name: "1 MB batches", partitions: 1, producers: 1, batch_bytes: 1_000_000, rate: None };
+
+pub(super) const SHAPES: [Shape; 5] = [
+    FULL,
+    Shape { name: "16 KiB batches", batch_bytes: 16 * 1024, ..FULL },
+    Shape { name: "100 partitions", partitions: 100, producers: 4, ..FULL },
+    Shape { name: "1,000 partitions", partitions: 1000, producers: 4, ..FULL },
+    Shape { name: "20,000 a second", partitions: 12, producers: 4, rate: Some(20_000), ..FULL },
 ];
+
+impl Shape {
+    /// The messages of this shape, if the others get `usual`.
+    pub(super) fn load(self, usual: &Load) -> Load {
+        Load::random(self.rate.map_or(usual.messages, |rate| rate * PACED_SECONDS), usual.size)
+    }
+}
 
 /// The server at the other end.
 #[derive(Clone)]
@@ -39,6 +54,8 @@ pub(super) enum Server {
     Kafka,
     /// With `flush.messages=1`.
     FlushedKafka,
+    /// See [`least_server`](crate::least_server).
+    Least,
 }
 
 /// The Go program. It is deleted with this value.
@@ -64,17 +81,21 @@ pub(super) struct Franz {
     pub(super) address: String,
     pub(super) shape: Shape,
     pub(super) load: Load,
+    pub(super) replicas: u16,
     pub(super) topic: String,
+    pub(super) ack_waits: Option<AckWaits>,
 }
 
 impl Franz {
     /// Runs a step of the program. Returns what it prints.
     fn run(&self, step: &str) -> Result<String, Failure> {
-        let Shape { partitions, producers, batch_bytes, .. } = self.shape;
+        let Shape { partitions, producers, batch_bytes, rate, .. } = self.shape;
         let (Load { messages, size, .. }, flushed) = (&self.load, matches!(self.server, Server::FlushedKafka));
         let numbers = format!(
             "-partitions={partitions} -producers={producers} -batch-bytes={batch_bytes} -messages={messages} \
-             -size={size} -flushed={flushed}"
+             -size={size} -flushed={flushed} -replicas={} -rate={}",
+            self.replicas,
+            rate.unwrap_or_default()
         );
         let mut command = Command::new(self.program.0.path().join("franz"));
         command.args(["-address", &self.address, "-topic", &self.topic]).args(numbers.split(' ')).arg(step);
@@ -86,17 +107,24 @@ impl Franz {
     }
 
     /// Runs a step that moves all messages. Returns how long that took.
-    fn timed(&self, step: &str) -> Result<Duration, Failure> {
+    fn timed(&mut self, step: &str) -> Result<Duration, Failure> {
         let report = self.run(step)?;
-        let [seconds, messages, bytes] = report.split_whitespace().collect::<Vec<_>>()[..] else {
+        let [seconds, messages, bytes, waits @ ..] = &report.split_whitespace().collect::<Vec<_>>()[..] else {
             return Err(format!("cannot read the client's report: {report}").into());
         };
         self.load.check(messages.parse()?, bytes.parse()?)?;
+        if let [median, percentile_99] = waits {
+            self.ack_waits = Some(AckWaits { median: median.parse()?, percentile_99: percentile_99.parse()? });
+        }
         Ok(Duration::try_from_secs_f64(seconds.parse()?)?)
     }
 
     fn name(&self, work: &str) -> String {
-        let server = if matches!(self.server, Server::Liftbridge { .. }) { "Liftbridge" } else { "Kafka" };
+        let server = match self.server {
+            Server::Liftbridge { .. } => "Liftbridge",
+            Server::Kafka | Server::FlushedKafka => "Kafka",
+            Server::Least => "least server",
+        };
         format!("{server}, franz-go {work} {}", self.shape.name)
     }
 }
@@ -107,8 +135,16 @@ impl Contender for Franz {
         self.name("publishes") + config
     }
 
-    fn reading(&self) -> String {
-        self.name("reads")
+    fn reading(&self) -> Option<String> {
+        (self.shape.rate.is_none() && !matches!(self.server, Server::Least)).then(|| self.name("reads"))
+    }
+
+    fn load(&self) -> &Load {
+        &self.load
+    }
+
+    fn ack_waits(&self) -> Option<AckWaits> {
+        self.ack_waits
     }
 
     fn create(&mut self, stream: &str) -> Result<Offer, Failure> {
@@ -117,7 +153,7 @@ impl Contender for Franz {
         let is_synced = match &self.server {
             Server::Liftbridge { runtime, client } => runtime.block_on(syncs_before_commit(client, stream))?,
             Server::Kafka => false,
-            Server::FlushedKafka => true,
+            Server::FlushedKafka | Server::Least => true,
         };
         Ok(Offer::Ready(if is_synced { Durability::Synced } else { Durability::Written }))
     }

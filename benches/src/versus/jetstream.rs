@@ -44,8 +44,12 @@ impl Contender for JetStream {
         "JetStream, publish single messages".to_owned()
     }
 
-    fn reading(&self) -> String {
-        "JetStream, read with a pull consumer".to_owned()
+    fn reading(&self) -> Option<String> {
+        Some("JetStream, read with a pull consumer".to_owned())
+    }
+
+    fn load(&self) -> &Load {
+        &self.load
     }
 
     fn create(&mut self, stream: &str) -> Result<Offer, Failure> {

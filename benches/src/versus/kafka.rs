@@ -70,8 +70,12 @@ impl Contender for Kafka {
         format!("Kafka, publish batches, {ack}")
     }
 
-    fn reading(&self) -> String {
-        "Kafka, read batches".to_owned()
+    fn reading(&self) -> Option<String> {
+        Some("Kafka, read batches".to_owned())
+    }
+
+    fn load(&self) -> &Load {
+        &self.load
     }
 
     fn create(&mut self, stream: &str) -> Result<Offer, Failure> {

@@ -83,11 +83,16 @@ impl Contender for Liftbridge {
         format!("Liftbridge, publish {way}, `{ack}`")
     }
 
-    fn reading(&self) -> String {
-        match self.way {
-            Way::Single => "Liftbridge, read single messages".to_owned(),
-            Way::Batches => "Liftbridge, read batches".to_owned(),
-        }
+    fn reading(&self) -> Option<String> {
+        let way = match self.way {
+            Way::Single => "single messages",
+            Way::Batches => "batches",
+        };
+        Some(format!("Liftbridge, read {way}"))
+    }
+
+    fn load(&self) -> &Load {
+        &self.load
     }
 
     fn create(&mut self, stream: &str) -> Result<Offer, Failure> {

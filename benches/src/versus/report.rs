@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::figures::to_f64;
-use crate::versus::contender::Durability;
+use crate::versus::contender::{AckWaits, Durability};
 use crate::versus::counters::Usage;
 use crate::versus::limits::{LimitRates, NAMES};
 use crate::versus::load::Load;
@@ -40,6 +40,8 @@ struct Row {
     client_microseconds: Option<Spread>,
     server_microseconds: Option<Spread>,
     flushes: Option<Spread>,
+    median_wait_ms: Option<Spread>,
+    percentile_99_ms: Option<Spread>,
     remarks: Vec<String>,
     samples: Vec<Measured>,
 }
@@ -83,29 +85,28 @@ impl Row {
             Work::Read => None,
         };
         let samples = &series.samples;
-        let messages = to_f64(load.messages);
-        let rate = |sample: &Sample| messages / sample.elapsed.as_secs_f64();
+
         let share = |sample: &Sample| {
             let least = limits.get(sample.round)?.least(durability == Some(Durability::Synced));
-            Some(rate(sample) * f64::from(load.size) / least)
+            Some(sample.rate() * f64::from(load.size) / least)
         };
-        let microseconds = |seconds: f64| seconds * 1e6 / messages;
+        let wait = |of: fn(AckWaits) -> f64| Spread::of(samples.iter().filter_map(|it| Some(of(it.ack_waits?) * 1e3)));
         Self {
             name: series.name.clone(),
             durability,
-            messages_per_second: Spread::of(samples.iter().map(rate)),
+            messages_per_second: Spread::of(samples.iter().map(Sample::rate)),
             share_of_limit: Spread::of(samples.iter().filter_map(share)),
-            client_microseconds: Spread::of(samples.iter().map(|sample| microseconds(sample.usage.client_seconds))),
-            server_microseconds: Spread::of(
-                samples.iter().filter_map(|sample| sample.usage.server_seconds.map(microseconds)),
-            ),
+            client_microseconds: Spread::of(samples.iter().map(|it| it.microseconds(it.usage.client_seconds))),
+            server_microseconds: Spread::of(samples.iter().filter_map(Sample::server_microseconds)),
             flushes: Spread::of(samples.iter().filter_map(|sample| sample.usage.flushes.map(to_f64))),
+            median_wait_ms: wait(|waits| waits.median),
+            percentile_99_ms: wait(|waits| waits.percentile_99),
             remarks: remarks(series),
             samples: samples.iter().map(Measured::new).collect(),
         }
     }
 
-    fn cells(&self) -> [String; 9] {
+    fn cells(&self) -> [String; 11] {
         let median = |spread: &Option<Spread>| spread.map_or_else(String::new, |spread| figure(spread.median));
         let ends = |spread: Spread| format!("{} to {}", figure(spread.least), figure(spread.greatest));
         [
@@ -117,6 +118,8 @@ impl Row {
             median(&self.client_microseconds),
             median(&self.server_microseconds),
             self.flushes.map(|flushes| format!("{:.0}", flushes.median)).unwrap_or_default(),
+            median(&self.median_wait_ms),
+            median(&self.percentile_99_ms),
             self.remarks.join("; "),
         ]
     }
@@ -160,6 +163,8 @@ impl fmt::Display for Report {
             "client, µs",
             "server, µs",
             "flushes",
+            "ack, median ms",
+            "ack, 99 % ms",
             "remarks",
         ];
         write_table(f, head, &self.rows.iter().map(Row::cells).collect::<Vec<_>>())?;
@@ -200,7 +205,7 @@ mod tests {
     fn sample(flushes: u64, others_share: f64) -> Sample {
         let (others_share, flushes) = (Some(others_share), Some(flushes));
         let usage = Usage { client_seconds: 0.5, server_seconds: Some(0.25), others_share, flushes };
-        Sample { round: 0, elapsed: Duration::from_secs(1), usage }
+        Sample { round: 0, messages: 10, elapsed: Duration::from_secs(1), ack_waits: None, usage }
     }
 
     fn row(work: Work, samples: Vec<Sample>) -> Row {

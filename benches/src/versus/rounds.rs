@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::Failure;
-use crate::versus::contender::{Contender, Durability, Offer};
+use crate::figures::{per_second, to_f64};
+use crate::versus::contender::{AckWaits, Contender, Durability, Offer};
 use crate::versus::counters::{Counters, Usage};
 use crate::versus::limits::{LimitRates, Limits};
 
@@ -20,8 +21,26 @@ pub(super) enum Work {
 pub(super) struct Sample {
     /// The number of the round, from 0.
     pub(super) round: usize,
+    pub(super) messages: u64,
     pub(super) elapsed: Duration,
+    pub(super) ack_waits: Option<AckWaits>,
     pub(super) usage: Usage,
+}
+
+impl Sample {
+    /// Messages a second.
+    pub(super) fn rate(&self) -> f64 {
+        per_second(self.messages, self.elapsed)
+    }
+
+    /// A processor time for one message.
+    pub(super) fn microseconds(&self, seconds: f64) -> f64 {
+        seconds * 1e6 / to_f64(self.messages)
+    }
+
+    pub(super) fn server_microseconds(&self) -> Option<f64> {
+        self.usage.server_seconds.map(|seconds| self.microseconds(seconds))
+    }
 }
 
 /// All measurements of the same work.
@@ -88,18 +107,22 @@ impl Rounds {
             }
             Offer::Ready(durability) => durability,
         };
+        let messages = contender.load().messages;
         let sample = |work: &mut dyn FnMut() -> Result<Duration, Failure>| {
             // Pages that an earlier measurement left unwritten would slow this one down.
             rustix::fs::sync();
             let before = Counters::now(server_processes)?;
             let elapsed = work()?;
             let usage = Counters::now(server_processes)?.since(&before);
-            Ok::<_, Failure>(Sample { round, elapsed, usage })
+            Ok::<_, Failure>(Sample { round, messages, elapsed, ack_waits: None, usage })
         };
         let published = sample(&mut || contender.publish())?;
-        let read = sample(&mut || contender.read())?;
+        let published = Sample { ack_waits: contender.ack_waits(), ..published };
         self.series(contender.publishing(), Work::Publish(Some(durability))).samples.push(published);
-        self.series(contender.reading(), Work::Read).samples.push(read);
+        if let Some(reading) = contender.reading() {
+            let read = sample(&mut || contender.read())?;
+            self.series(reading, Work::Read).samples.push(read);
+        }
         Ok(())
     }
 

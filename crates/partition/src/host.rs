@@ -82,9 +82,11 @@ impl PartitionHost {
 
     /// Creates a host whose duties run only when [`Upkeep::run_due`] is called.
     pub(crate) fn without_timer(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
+        // The connections need the other half.
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let pools = Pools {
             syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), Some(config.log_workers)),
-            workers: Workers::new(config.log_workers),
+            workers: Workers::new(config.log_workers, cores / 2),
             compactors: Workers::named("compactor", config.compactors),
             scrubbers: Workers::named("scrubber", 1),
         };

@@ -28,7 +28,7 @@ impl Turn<'_> {
             match context.server.syncers.start((&context.directory, &sync), partition.host.workers.queued(), report) {
                 Started::No => {
                     open.log.preallocate()?;
-                    open.sync()?;
+                    partition.host.workers.blocking(|| open.sync())?;
                     // With followers, publishers get their answers only when the followers have synced too, and send
                     // again after that.
                     let answered = if leads_alone { waiting_count } else { 0 };

@@ -111,7 +111,9 @@ impl<'a> Turn<'a> {
         let until = Instant::now() + wait.patience;
         let mut mailbox = self.partition.mailbox.lock();
         mailbox.expect_more(wait.publisher_count);
-        while mailbox.expects_more() && !self.partition.more_came.wait_until(&mut mailbox, until).timed_out() {}
+        self.partition.host.workers.blocking(|| {
+            while mailbox.expects_more() && !self.partition.more_came.wait_until(&mut mailbox, until).timed_out() {}
+        });
         let came = mailbox.stop_expecting();
         batch_wait.on_waited(came);
     }

@@ -1,13 +1,21 @@
 //! Threads that run turns: those of partitions, syncs beside them, and the passes of compaction and scrubbing.
 //! This module bounds the number of threads and keeps the order of the turns.
+//!
+//! Waking a thread costs more than most turns do. So a pool may keep few threads at work, which take one job after the
+//! other. While jobs wait for these, one more thread watches the queue. It joins them if a job has waited for too long,
+//! and the next one watches. So a turn that stalls on the disk delays the others only for a moment.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+
+/// How long a job waits for the threads that are at work, before another one joins them.
+const PATIENCE: Duration = Duration::from_millis(1);
 
 /// Work that takes turns on a worker. At most one turn of it may be queued or under way at a time.
 pub(crate) trait Job: Send + Sync + 'static {
@@ -42,20 +50,31 @@ pub(crate) enum Abandoned {
 /// A bounded pool of threads and the queue they serve. Threads are started when there is work for them.
 pub(crate) struct Workers<J: Job> {
     shared: Arc<Shared<J>>,
-    threads_max: usize,
-    /// The name of its threads, which a number follows.
-    name: &'static str,
 }
 
 struct Shared<J> {
     queue: Mutex<Queue<J>>,
-    changed: Condvar,
+    threads_max: usize,
+    /// Up to this many threads are at work without a job having to wait.
+    eager_max: usize,
+    /// The name of the threads, which a number follows.
+    name: &'static str,
 }
 
 struct Queue<J> {
     jobs: VecDeque<Arc<J>>,
+    /// How many jobs have left the queue.
+    taken: u64,
     threads: Vec<JoinHandle<()>>,
-    waiting_threads: usize,
+    /// What wakes each idle thread. The last one is woken first, because its memory is still in the caches.
+    idle: Vec<Arc<Condvar>>,
+    /// How many threads have a job.
+    working: usize,
+    /// How many of them wait in [`Workers::blocking`].
+    blocked: usize,
+    /// Whether a thread was woken or started, and has not looked at the queue yet.
+    is_waking: bool,
+    is_watched: bool,
     phase: Phase,
 }
 
@@ -71,44 +90,60 @@ enum Phase {
 
 impl<J: Job> fmt::Debug for Workers<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Workers").field("threads_max", &self.threads_max).finish_non_exhaustive()
+        f.debug_struct("Workers").field("threads_max", &self.shared.threads_max).finish_non_exhaustive()
     }
 }
 
 impl<J: Job> Workers<J> {
-    /// Creates a pool of at most `threads_max` threads that append. None of them runs yet.
-    pub(crate) fn new(threads_max: usize) -> Self {
-        Self::named("log-worker", threads_max)
+    /// Creates a pool of at most `threads_max` threads that append, of which `eager_max` are usually enough. None of
+    /// them runs yet.
+    pub(crate) fn new(threads_max: usize, eager_max: usize) -> Self {
+        Self::of("log-worker", threads_max.max(1), eager_max.max(1))
     }
 
-    /// The same with another name for the threads.
+    /// Creates a pool for jobs that all take long, so each gets a thread at once.
     pub(crate) fn named(name: &'static str, threads_max: usize) -> Self {
-        Self::of(name, threads_max.max(1))
+        Self::of(name, threads_max.max(1), usize::MAX)
     }
 
     /// Creates a pool without threads: queued jobs wait for [`Workers::run_queued`].
     pub(crate) fn without_threads() -> Self {
-        Self::of("caller", 0)
+        Self::of("caller", 0, 0)
     }
 
-    fn of(name: &'static str, threads_max: usize) -> Self {
-        let queue = Queue { jobs: VecDeque::new(), threads: Vec::new(), waiting_threads: 0, phase: Phase::Open };
-        let shared = Arc::new(Shared { queue: Mutex::new(queue), changed: Condvar::new() });
-        Self { shared, threads_max, name }
+    fn of(name: &'static str, threads_max: usize, eager_max: usize) -> Self {
+        let queue = Queue {
+            jobs: VecDeque::new(),
+            taken: 0,
+            threads: Vec::new(),
+            idle: Vec::new(),
+            working: 0,
+            blocked: 0,
+            is_waking: false,
+            is_watched: false,
+            phase: Phase::Open,
+        };
+        Self { shared: Arc::new(Shared { queue: Mutex::new(queue), threads_max, eager_max, name }) }
     }
 
     /// Whether jobs run on threads of their own, beside the caller.
     pub(crate) fn has_threads(&self) -> bool {
-        self.threads_max > 0
+        self.shared.threads_max > 0
     }
 
     /// Whether a queued job would get its turn. Not if the system refuses to start the first thread.
     pub(crate) fn can_run(&self) -> bool {
         let mut queue = self.shared.queue.lock();
-        if queue.phase == Phase::Open && queue.threads.is_empty() && self.has_threads() {
-            self.start_thread(&mut queue);
+        if queue.threads.is_empty() {
+            self.shared.start_thread(&mut queue);
         }
         !queue.threads.is_empty() || !self.has_threads()
+    }
+
+    /// Runs a part of a turn that is known to wait. Other jobs get another thread at once.
+    pub(crate) fn blocking<T>(&self, wait: impl FnOnce() -> T) -> T {
+        let _blocked = Blocked::begin(&self.shared);
+        wait()
     }
 
     /// How many jobs wait for their turn.
@@ -138,11 +173,7 @@ impl<J: Job> Workers<J> {
             return abandon(job, Abandoned::Stopped);
         }
         queue.jobs.push_back(job);
-        if queue.jobs.len() <= queue.waiting_threads {
-            self.shared.changed.notify_one();
-        } else if queue.threads.len() < self.threads_max {
-            self.start_thread(&mut queue);
-        }
+        self.shared.call_thread(&mut queue);
     }
 
     /// Ends the threads and waits for them. With `finish` they first run everything that is queued. Without it,
@@ -157,8 +188,8 @@ impl<J: Job> Workers<J> {
             std::mem::take(&mut queue.jobs)
         };
         let threads = std::mem::take(&mut queue.threads);
+        queue.idle.drain(..).for_each(|idle| _ = idle.notify_one());
         drop(queue);
-        self.shared.changed.notify_all();
         unstarted.into_iter().for_each(|job| abandon(job, Abandoned::Stopped));
         let this_thread = std::thread::current().id();
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != this_thread) {
@@ -166,17 +197,92 @@ impl<J: Job> Workers<J> {
             drop(thread.join());
         }
     }
+}
 
-    fn start_thread(&self, queue: &mut Queue<J>) {
-        let shared = Arc::clone(&self.shared);
-        let name = format!("{}-{}", self.name, queue.threads.len());
+impl<J: Job> Shared<J> {
+    /// Wakes or starts a thread if the waiting jobs need one, to take them or to watch them. That thread calls the next.
+    fn call_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
+        if queue.jobs.is_empty() || queue.is_waking || (queue.is_watched && !self.has_room(queue)) {
+            return;
+        }
+        match queue.idle.pop() {
+            Some(idle) => queue.is_waking = idle.notify_one(),
+            None => self.start_thread(queue),
+        }
+    }
+
+    fn has_room(&self, queue: &Queue<J>) -> bool {
+        queue.working.saturating_sub(queue.blocked) < self.eager_max
+    }
+
+    fn start_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
+        if queue.phase != Phase::Open || queue.threads.len() >= self.threads_max {
+            return;
+        }
+        let (shared, name) = (Arc::clone(self), format!("{}-{}", self.name, queue.threads.len()));
         match Builder::new().name(name).spawn(move || work(&shared)) {
-            Ok(thread) => queue.threads.push(thread),
+            Ok(thread) => {
+                queue.threads.push(thread);
+                queue.is_waking = true;
+            }
             Err(error) if queue.threads.is_empty() => {
                 tracing::error!(%error, threads = self.name, "could not start a thread: queued work keeps waiting");
             }
             Err(error) => tracing::warn!(%error, threads = self.name, "could not start another thread"),
         }
+    }
+
+    /// The next job, waiting for one; `None` when the thread is to end. A thread that `is_at_work` needs no room.
+    fn next_job(self: &Arc<Self>, bell: &Arc<Condvar>, mut is_at_work: bool) -> Option<Arc<J>> {
+        let mut queue = self.queue.lock();
+        if is_at_work {
+            queue.working -= 1;
+        } else {
+            queue.is_waking = false;
+        }
+        loop {
+            if (is_at_work || self.has_room(&queue) || queue.phase != Phase::Open)
+                && let Some(job) = queue.jobs.pop_front()
+            {
+                (queue.taken, queue.working) = (queue.taken + 1, queue.working + 1);
+                self.call_thread(&mut queue);
+                return Some(job);
+            }
+            if queue.phase != Phase::Open {
+                return None;
+            }
+            if queue.jobs.is_empty() || queue.is_watched {
+                queue.idle.push(Arc::clone(bell));
+                bell.wait(&mut queue);
+                // The first event of a burst wakes a thread. If no core is idle, yielding lets the rest of the burst
+                // come in first, so that it is one turn.
+                MutexGuard::unlocked(&mut queue, std::thread::yield_now);
+                (queue.is_waking, is_at_work) = (false, false);
+            } else {
+                let due = queue.taken + queue.jobs.len() as u64;
+                queue.is_watched = true;
+                bell.wait_for(&mut queue, PATIENCE);
+                (queue.is_watched, is_at_work) = (false, queue.taken < due);
+            }
+        }
+    }
+}
+
+/// Counts a thread as blocked until it is dropped, also by a panic.
+struct Blocked<'a, J>(&'a Shared<J>);
+
+impl<'a, J: Job> Blocked<'a, J> {
+    fn begin(shared: &'a Arc<Shared<J>>) -> Self {
+        let mut queue = shared.queue.lock();
+        queue.blocked += 1;
+        shared.call_thread(&mut queue);
+        Self(shared)
+    }
+}
+
+impl<J> Drop for Blocked<'_, J> {
+    fn drop(&mut self) {
+        self.0.queue.lock().blocked -= 1;
     }
 }
 
@@ -187,9 +293,9 @@ impl<J: Job> Drop for Workers<J> {
 }
 
 /// What each thread runs.
-fn work<J: Job>(shared: &Shared<J>) {
-    let mut scratch = J::Scratch::default();
-    while let Some(job) = next_job(shared) {
+fn work<J: Job>(shared: &Arc<Shared<J>>) {
+    let (mut scratch, bell, mut is_at_work) = (J::Scratch::default(), Arc::new(Condvar::new()), false);
+    while let Some(job) = shared.next_job(&bell, std::mem::replace(&mut is_at_work, true)) {
         let turn = catch_unwind(AssertUnwindSafe(|| Arc::clone(&job).run(&mut scratch)));
         match turn {
             Ok(AfterTurn::Rest) => {}
@@ -200,25 +306,6 @@ fn work<J: Job>(shared: &Shared<J>) {
                 abandon(job, Abandoned::Panicked);
             }
         }
-    }
-}
-
-/// The next job, waiting for one; `None` when the thread is to end.
-fn next_job<J>(shared: &Shared<J>) -> Option<Arc<J>> {
-    let mut queue = shared.queue.lock();
-    loop {
-        if let Some(job) = queue.jobs.pop_front() {
-            return Some(job);
-        }
-        if queue.phase != Phase::Open {
-            return None;
-        }
-        queue.waiting_threads += 1;
-        shared.changed.wait(&mut queue);
-        queue.waiting_threads -= 1;
-        // The first event of a burst wakes a thread. If no core is idle, yielding lets the rest of the burst come
-        // in first, so that it is one turn.
-        MutexGuard::unlocked(&mut queue, std::thread::yield_now);
     }
 }
 

@@ -48,7 +48,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(threads: usize) -> Self {
-        Self::of(Workers::new(threads))
+        Self::of(Workers::new(threads, 1))
     }
 
     fn of(workers: Workers<Scripted>) -> Self {
@@ -106,6 +106,47 @@ fn there_are_never_more_threads_than_the_bound_and_they_have_names() {
     assert!(fixture.started.try_recv().is_err(), "a third thread took a job");
     jobs.iter().for_each(|(_, go_on)| go_on.send(()).unwrap());
     fixture.workers.stop(true);
+}
+
+#[test]
+fn turns_that_stall_do_not_hold_up_the_others() {
+    let fixture = Fixture::new(4);
+    // The second time, the threads are idle and have to be woken.
+    for _ in 0..2 {
+        let stalled = ["a", "b", "c", "d"].map(|name| fixture.queue(name, &[Script::Rest]));
+        let mut started = stalled.each_ref().map(|_| fixture.next_started());
+        started.sort_unstable();
+        assert_eq!(started, ["a", "b", "c", "d"]);
+        stalled.iter().for_each(|(_, go_on)| go_on.send(()).unwrap());
+    }
+    fixture.workers.stop(true);
+}
+
+/// Counts itself, and sometimes waits for a while.
+struct Counted(SyncSender<()>, u32);
+
+impl Job for Counted {
+    type Scratch = ();
+
+    fn run(self: Arc<Self>, (): &mut ()) -> AfterTurn {
+        (0..self.1).for_each(|_| std::thread::yield_now());
+        self.0.send(()).unwrap();
+        AfterTurn::Rest
+    }
+
+    fn abandon(self: Arc<Self>, _: Abandoned) {}
+}
+
+#[test]
+fn no_job_is_left_in_the_queue_whenever_it_comes() {
+    for workers in [Workers::new(1, 1), Workers::new(3, 1), Workers::new(4, 2), Workers::named("all", 3)] {
+        let (done, count) = sync_channel(100);
+        for round in 0..500 {
+            let burst = 1 + round % 7;
+            (0..burst).for_each(|_| workers.queue(Arc::new(Counted(done.clone(), round % 3))));
+            workers.blocking(|| (0..burst).for_each(|_| count.recv_timeout(Duration::from_secs(60)).unwrap()));
+        }
+    }
 }
 
 #[test]

@@ -33,8 +33,7 @@ pub(crate) use claims::VOID_CLAIMS;
 #[cfg(test)]
 pub(crate) use compact::COMPACTED_END;
 pub use durability::PendingSync;
-use preallocation::Preallocation;
-pub(crate) use preallocation::ZEROS_BYTES_MAX;
+pub(crate) use preallocation::{Preallocation, ZEROS_BYTES_MAX};
 pub use repair::Repair;
 pub use repair::set_aside::SetAside;
 

@@ -155,7 +155,8 @@ pub trait Storage: Send + Sync + fmt::Debug {
 pub trait StorageFile: Send + Sync + fmt::Debug {
     /// Appends all of `buffers` at `position`. `position` must be the end of the file, which the single appender
     /// tracks. Two callers also write at earlier positions. A [`Journal`](crate::Journal) writes bytes that were
-    /// appended there before. A log that [preallocates](crate::CommitLog::preallocate) overwrites its zeros.
+    /// appended there before. It overwrites its own zeros, and so does a log that
+    /// [preallocates](crate::CommitLog::preallocate).
     ///
     /// # Errors
     /// The error of the medium. The bytes from `position` on are then undefined, and the caller must truncate the

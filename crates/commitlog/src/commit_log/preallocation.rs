@@ -23,9 +23,9 @@ const SYNCS_AHEAD: u64 = 32;
 /// The most zeros after the last batch.
 pub(crate) const ZEROS_BYTES_MAX: u64 = SYNC_BYTES_MAX * SYNCS_AHEAD + BLOCK_BYTES as u64;
 
-/// The zeros of the active segment.
+/// The zeros of the active segment, or of the journal's newest file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Preallocation {
+pub(crate) struct Preallocation {
     /// The file position up to which zeros were written.
     end: u64,
     /// The syncs since the last judgement, and the file position at which the first of them began.
@@ -35,7 +35,7 @@ pub(super) struct Preallocation {
 
 impl Preallocation {
     /// The zeros to write before a sync of these bytes. No zeros go beyond `file_bytes_max`.
-    fn before_sync(&mut self, unsynced: Range<u64>, file_bytes_max: u64) -> Option<Range<u64>> {
+    pub(crate) fn before_sync(&mut self, unsynced: Range<u64>, file_bytes_max: u64) -> Option<Range<u64>> {
         if self.sync_count == 0 {
             self.counted_from = unsynced.start;
         }

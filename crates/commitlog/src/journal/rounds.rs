@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 use std::sync::{Arc, OnceLock};
 
+use crate::commit_log::Preallocation;
 use crate::error::LogError;
 use crate::journal::stored;
 use crate::small_file;
@@ -52,6 +53,7 @@ enum NewestFile {
     Open {
         file: Arc<dyn StorageFile>,
         bytes: u64,
+        zeros: Preallocation,
     },
     /// It may end with a part of a round. Entries behind that would not be found.
     Failed,
@@ -86,18 +88,22 @@ impl RoundWriter {
     fn append(&mut self, content: &[u8]) -> Result<bool, LogError> {
         let number = self.number;
         let failed = |operation| move |error| stored::error(operation, number, error);
-        let (file, bytes) = match std::mem::replace(&mut self.file, NewestFile::Failed) {
+        let (file, bytes, mut zeros) = match std::mem::replace(&mut self.file, NewestFile::Failed) {
             NewestFile::Failed => return Ok(false),
-            NewestFile::Open { file, bytes } => (file, bytes),
+            NewestFile::Open { file, bytes, zeros } => (file, bytes, zeros),
             NewestFile::None => {
                 let file = self.storage.create(&stored::name(number)).map_err(failed("create"))?;
                 small_file::sync_directory(&*self.storage)?;
-                (file, 0)
+                (file, 0, Preallocation::default())
             }
         };
-        file.append(bytes, &mut [IoSlice::new(content)]).map_err(failed("write"))?;
+        let end = bytes + content.len() as u64;
+        // Zeros are no entry, so a reader ends there.
+        let ahead = zeros.before_sync(bytes..end, u64::MAX).map_or(0, |ahead| ahead.end - ahead.start);
+        let ahead = vec![0; usize::try_from(ahead).unwrap_or_default()];
+        file.append(bytes, &mut [IoSlice::new(content), IoSlice::new(&ahead)]).map_err(failed("write"))?;
         file.sync().map_err(failed("sync"))?;
-        self.file = NewestFile::Open { file, bytes: bytes + content.len() as u64 };
+        self.file = NewestFile::Open { file, bytes: end, zeros };
         Ok(true)
     }
 }

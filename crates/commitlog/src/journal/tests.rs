@@ -175,12 +175,18 @@ impl Server {
     }
 }
 
+/// So many small rounds that the last ones overwrite zeros.
+fn over_zeros() -> Vec<Step> {
+    [Step::Append(0), Step::Add(0), Step::Finish(0)].repeat(10)
+}
+
 /// Rounds with one and with several logs, new segments, cuts of bytes that have entries, parking and settling.
 fn script() -> Vec<Step> {
     use Step::{Add, Append, Cut, Finish, Park, Restart, Settle, Sync};
     let round = [Append(0), Add(0), Append(1), Add(1), Append(0), Append(2), Add(2), Finish(1), Finish(0), Finish(2)];
     let rare = [
-        &[Cut(0, 2), Append(1), Add(1), Cut(1, 1), Finish(1)][..],
+        &over_zeros()[..],
+        &[Cut(0, 2), Append(1), Add(1), Cut(1, 1), Finish(1)],
         &[Park(2), Append(2), Settle, Sync(2)],
         &[Restart],
         &[Append(0), Add(0), Settle, Sync(0), Finish(0)],
@@ -398,4 +404,15 @@ fn the_journal_is_due_when_it_keeps_a_removed_segment_open() {
     assert!(journal.is_due());
     journal.settle().unwrap();
     assert!(!journal.is_due());
+}
+
+#[test]
+fn small_rounds_overwrite_zeros_so_that_their_file_does_not_grow() {
+    let mut server = Server::new(0);
+    let bytes = |server: &Server| server.volume.directory(JOURNAL_DIRECTORY).list().unwrap()[0].bytes;
+    server.run(&over_zeros());
+    let before = bytes(&server);
+    server.run(&over_zeros());
+    assert_eq!(bytes(&server), before);
+    server.crash_and_check("zeros behind the last round");
 }

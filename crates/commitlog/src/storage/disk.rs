@@ -1,11 +1,12 @@
 //! A volume on a file system.
 
+use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::directory_lock::DirectoryLockError;
 use crate::log_lock::{LogLock, check_unlocked};
@@ -20,13 +21,14 @@ const BUFFERS_MAX: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct DiskVolume {
     root: PathBuf,
+    parents: Arc<DurableParents>,
 }
 
 impl DiskVolume {
     /// The volume in the directory `root`.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         let root = root.into();
-        Self { root: non_empty(&root).to_owned() }
+        Self { root: non_empty(&root).to_owned(), parents: Arc::default() }
     }
 
     /// The directory of the volume.
@@ -49,7 +51,7 @@ impl DiskVolume {
 impl Volume for DiskVolume {
     fn directory(&self, path: &str) -> Arc<dyn Storage> {
         let (root, path) = (self.root.clone(), path.to_owned());
-        Arc::new(DiskDirectory { root, path, is_durable: AtomicBool::new(false) })
+        Arc::new(DiskDirectory { root, path, parents: Arc::clone(&self.parents), is_durable: AtomicBool::new(false) })
     }
 
     fn list_directories(&self, path: &str) -> io::Result<Vec<String>> {
@@ -70,7 +72,9 @@ impl Volume for DiskVolume {
             return Ok(());
         }
         let (source_parent, target_parent) = (parent(&source), parent(&target));
-        create_directory(&self.root, target_parent)?;
+        self.parents.create(&self.root, target_parent)?;
+        self.parents.forget(&source);
+        self.parents.forget(&target);
         fs::rename(&source, &target)?;
         sync_path(target_parent)?;
         if source_parent != target_parent { sync_path(source_parent) } else { Ok(()) }
@@ -78,6 +82,7 @@ impl Volume for DiskVolume {
 
     fn remove_directory(&self, path: &str) -> io::Result<()> {
         let path = self.path_below_root(path)?;
+        self.parents.forget(&path);
         match fs::remove_dir_all(&path) {
             Ok(()) => sync_path(parent(&path)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -108,6 +113,7 @@ impl Volume for DiskVolume {
 struct DiskDirectory {
     root: PathBuf,
     path: String,
+    parents: Arc<DurableParents>,
     /// Whether this handle has made the directory and its parents durable.
     is_durable: AtomicBool,
 }
@@ -132,7 +138,7 @@ impl DiskDirectory {
     }
 
     fn ensure_durable(&self) -> io::Result<()> {
-        create_directory(&self.root, &self.directory()?)?;
+        self.parents.create(&self.root, &self.directory()?)?;
         self.is_durable.store(true, Ordering::Release);
         Ok(())
     }
@@ -313,20 +319,43 @@ fn is_behind_broken_link(path: &Path) -> bool {
     nearest.is_some_and(|nearest| nearest.is_symlink() && !nearest.exists())
 }
 
-/// Creates `directory` and its parents if necessary, and makes them durable.
-///
-/// Parents up to the root of the volume are synced even if they exist, because the process that created them may not
-/// have synced them. The root and the directories above it are synced only when they are created.
-fn create_directory(root: &Path, directory: &Path) -> io::Result<()> {
-    let is_below_root = directory != root && directory.starts_with(root);
-    if !is_below_root && directory.try_exists()? {
-        return Ok(());
+/// Directories whose names this volume has made durable, and which contain others. The first file of each log would
+/// otherwise sync all of them again.
+#[derive(Debug, Default)]
+struct DurableParents(Mutex<HashSet<PathBuf>>);
+
+impl DurableParents {
+    /// Creates `directory` and its parents if necessary, and makes them durable.
+    ///
+    /// Parents up to the root of the volume are synced once even if they exist, because the process that created them
+    /// may not have synced them. The root and the directories above it are synced only when they are created.
+    fn create(&self, root: &Path, directory: &Path) -> io::Result<()> {
+        let is_below_root = directory != root && directory.starts_with(root);
+        if !directory.try_exists()? {
+            // Before it exists again, so that no other thread takes the new one for durable.
+            self.forget(directory);
+        } else if !is_below_root || self.known().contains(directory) {
+            return Ok(());
+        }
+        let parent = parent(directory);
+        self.create(root, parent)?;
+        self.known().insert(parent.to_owned());
+        match fs::create_dir(directory) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            _ => sync_path(parent),
+        }
     }
-    let parent = parent(directory);
-    create_directory(root, parent)?;
-    match fs::create_dir(directory) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => sync_path(parent),
+
+    /// Forgets `directory` and those in it.
+    fn forget(&self, directory: &Path) {
+        let mut known = self.known();
+        if known.contains(directory) {
+            known.retain(|it| !it.starts_with(directory));
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, HashSet<PathBuf>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -358,6 +387,24 @@ mod tests {
         fs::create_dir(root.path().join("disk")).unwrap();
         assert!(volume.directory("linked").list().unwrap().is_empty());
         assert!(volume.directory("linked/0").list().unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_parent_counts_as_durable_only_until_it_is_gone() {
+        let root = tempfile::tempdir().unwrap();
+        let (volume, stream) = (DiskVolume::new(root.path()), root.path().join("streams/a"));
+        let is_known = || volume.parents.known().contains(&stream);
+        let remove = || volume.remove_directory("streams").unwrap();
+        let rename = || volume.rename_directory("streams/a", "trash/a").unwrap();
+        for take_away in [&remove as &dyn Fn(), &rename] {
+            volume.directory("streams/a/0").create("file").unwrap();
+            assert!(is_known());
+            take_away();
+            assert!(!is_known());
+        }
+        volume.directory("streams/a/0").create("file").unwrap();
+        fs::remove_dir_all(root.path().join("streams")).unwrap();
+        volume.directory("streams/a/1").create("file").expect("a parent that was removed by hand is made again");
     }
 
     /// On Linux, not even the superuser can write to this file.

@@ -7,6 +7,7 @@ mod configs;
 mod consumer_groups;
 mod create_topics;
 mod fetch;
+mod fetch_racks;
 mod fetch_session;
 mod group_admin;
 mod group_members;

@@ -61,6 +61,8 @@ pub(crate) struct Client {
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
     pub(crate) fetch_session: FetchSession,
+    /// When a fetch was last answered with a follower to read from.
+    pub(crate) sent_away_at: Option<tokio::time::Instant>,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
     pub(crate) number: u64,
 }
@@ -144,6 +146,7 @@ impl Session {
             fetched: caller.meter(Limit::Fetch),
             requests,
             sequences: Sequences::default(),
+            sent_away_at: None,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,
         }

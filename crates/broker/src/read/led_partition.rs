@@ -1,4 +1,4 @@
-//! A partition that this server leads, for the reads of one request.
+//! A partition that this server leads, or follows in sync, for the reads of one request.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use liftbridge_partition::{
     StartPosition, SubscribeError,
 };
 use liftbridge_replication::ProducerSummary;
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, ProducerId, StreamId, Timestamp};
+use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, StreamId, Timestamp};
 use tokio::sync::futures::Notified;
 
 use crate::broker::{Broker, ReadCalls};
@@ -26,13 +26,15 @@ pub enum NotLed {
     NotLeader,
 }
 
-/// A partition whose leader was this server when it was looked up.
+/// A partition whose leader was this server when it was looked up. [`ReadCalls::led_or_followed`] also finds one that
+/// it only follows.
 #[derive(Clone, Debug)]
 pub struct LedPartition {
     broker: Broker,
     target: Target,
     replica: Arc<Partition>,
     owner: Option<Owner>,
+    is_follower: bool,
     /// The epoch of this leadership.
     pub epoch: LeaderEpoch,
     /// Which messages of transactions its reads get.
@@ -45,6 +47,21 @@ impl ReadCalls<'_> {
     /// # Errors
     /// See [`NotLed`].
     pub fn led(self, request: &Authorized<()>, stream: &str, partition: i32) -> Result<LedPartition, NotLed> {
+        self.led_or_followed(request, stream, partition)
+            .and_then(|it| (!it.is_follower).then_some(it).ok_or(NotLed::NotLeader))
+    }
+
+    /// The same, or a replica that is in sync. That has only committed messages to give, and leaves all doubts to the
+    /// leader: each of its failures says that it is not the leader.
+    ///
+    /// # Errors
+    /// See [`NotLed`].
+    pub fn led_or_followed(
+        self,
+        request: &Authorized<()>,
+        stream: &str,
+        partition: i32,
+    ) -> Result<LedPartition, NotLed> {
         let target = self.broker.publishing().asked_target(stream, partition).map_err(|error| match error {
             // The stream is agreed on, and this server is about to open it.
             _ if self.broker.agreed_partition(stream, partition).is_some() => NotLed::NotLeader,
@@ -53,17 +70,23 @@ impl ReadCalls<'_> {
             }
             _ => NotLed::NotLeader,
         })?;
-        let epoch = target.partition.leadership_here().ok_or(NotLed::NotLeader)?;
-        let replica = Arc::clone(target.partition.replica_for(Purpose::Answer).ok_or(NotLed::NotLeader)?);
+        let (leader, epoch) = target.partition.leadership();
+        let is_follower = leader.as_ref() != Some(self.broker.id());
+        let replica = Arc::clone(target.partition.replica_for(purpose(is_follower)).ok_or(NotLed::NotLeader)?);
         Ok(LedPartition {
             broker: self.broker.clone(),
             target,
             replica,
             owner: request.owner().cloned(),
+            is_follower,
             epoch,
             isolation: Isolation::default(),
         })
     }
+}
+
+fn purpose(is_follower: bool) -> Purpose {
+    if is_follower { Purpose::AnswerForLeader } else { Purpose::Answer }
 }
 
 impl LedPartition {
@@ -72,12 +95,27 @@ impl LedPartition {
         (self.target.stream.id, self.target.id)
     }
 
-    /// Whether this server still leads the partition under the same epoch, and no other server can.
+    /// The followers to which a reader at this offset can be sent.
+    pub fn followers_for(&self, offset: Offset) -> Vec<BrokerId> {
+        let (status, me) = (self.status(), self.broker.id());
+        if self.is_follower
+            || self.replica.is_pausing()
+            || !(status.log_start..=status.high_watermark).contains(&offset)
+        {
+            return Vec::new();
+        }
+        let stream = self.broker.agreed(self.target.stream.name.as_str());
+        let in_sync = stream.iter().filter_map(|it| it.partition(self.target.id)).flat_map(|it| it.isr.iter());
+        in_sync.filter(|id| *id != me).cloned().collect()
+    }
+
+    /// Whether this server still leads the partition under the same epoch, and no other server can. For a follower:
+    /// whether it still follows under that epoch.
     pub fn is_still_led(&self) -> bool {
         let Target { stream, partition, .. } = &self.target;
         self.broker.node.member.lifecycle.is_running()
-            && partition.is_led_here_under(self.epoch)
-            && partition.replica_for(Purpose::Answer).is_some()
+            && partition.leader_epoch() == self.epoch
+            && partition.replica_for(purpose(self.is_follower)).is_some()
             && self.broker.node.replicas.streams.get_by_id(stream.id).is_some()
     }
 
@@ -114,10 +152,14 @@ impl LedPartition {
     /// its log says so.
     pub async fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
         let status = self.status();
-        if start > status.log_end && Box::pin(self.may_be_led_elsewhere()).await || !self.is_still_led() {
+        let is_in_log = (status.log_start..=status.log_end).contains(&start);
+        let is_in_doubt = match self.is_follower {
+            true => !is_in_log,
+            false => start > status.log_end && Box::pin(self.may_be_led_elsewhere()).await,
+        };
+        if is_in_doubt || !self.is_still_led() {
             return Err(SubscribeError::NotLeader.into());
         }
-        let is_in_log = (status.log_start..=status.log_end).contains(&start);
         is_in_log.then(|| start < self.readable_end()).ok_or(ReadFailure::OutOfRange)
     }
 
@@ -141,6 +183,7 @@ impl LedPartition {
         self.replica
             .read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref(), self.isolation)
             .await
+            .map_err(|failure| if self.is_follower { SubscribeError::NotLeader.into() } else { failure })
     }
 
     /// See [`Partition::read_for_copy`].

@@ -46,6 +46,9 @@ pub(crate) enum Purpose {
     Answer,
     /// To read committed records without the leader. This needs a replica that is in sync, as far as this broker knows.
     ReadInSync,
+    /// The same for a client that the leader has sent here, and that stays until it is refused. This needs a follower
+    /// that is open and has a valid lease.
+    AnswerForLeader,
 }
 
 /// One partition as this broker knows it.
@@ -155,6 +158,10 @@ impl LocalPartition {
             Purpose::Answer => leads && !replica.is_lapsed() && replica.is_certain(),
             Purpose::ReadInSync => {
                 (!leads || replica.is_certain()) && self.replica_assignment.read().in_sync.contains(&self.me)
+            }
+            Purpose::AnswerForLeader => {
+                let is_open = !replica.is_pausing() && !replica.published_state().has_failed().0;
+                !leads && is_open && !replica.is_lapsed() && self.replica_assignment.read().in_sync.contains(&self.me)
             }
         };
         may_be_used.then_some(replica)

@@ -17,7 +17,8 @@ use liftbridge_kafka_codec::{ErrorCode, Records};
 use liftbridge_types::{Codec, Offset};
 use tokio::time::{Instant, timeout_at};
 
-use super::list_offsets::{isolated, led_under};
+use super::fetch_racks::Rack;
+use super::list_offsets::{isolated, under_epoch};
 use crate::failure::Failure;
 use crate::session::Client;
 
@@ -55,6 +56,8 @@ struct Reading {
     gap: Option<KafkaBatch>,
     /// Whether its next batches are on their way from the archive.
     waits_for_archive: bool,
+    /// The server to which the consumer is sent, in place of any batches.
+    follower: Option<i32>,
 }
 
 /// What the whole response has so far.
@@ -75,14 +78,22 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
     }
     let (mut names, mut readings, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
     merge_repeated(&mut request.topics);
+    let rack = Rack::of(client, &request.rack_id);
     for (position, topic) in request.topics.iter().enumerate() {
         let admitted =
             name_of(client, topic, version).and_then(|name| Ok((client.ask(Action::Subscribe, &name)?, name)));
         for partition in &topic.partitions {
             let led = admitted.as_ref().map_err(|code| *code).and_then(|(admitted, name)| {
-                led_under(client, admitted, (name, partition.partition), partition.current_leader_epoch)
+                let (reading, number) = (client.broker().reading(), partition.partition);
+                let found = match rack.is_here {
+                    true => reading.led_or_followed(admitted, name, number),
+                    false => reading.led(admitted, name, number),
+                };
+                under_epoch(found, partition.current_leader_epoch)
             });
-            readings.push(Reading::new(position, partition, &led));
+            let reading = Reading::new(position, partition, &led);
+            let follower = led.as_ref().ok().and_then(|led| rack.follower(client, led, reading.next));
+            readings.push(Reading { follower, ..reading });
             leaders.push(led.ok().map(|led| isolated(led, request.isolation_level)));
         }
         names.push(admitted.map(|(_, name)| name).unwrap_or_default());
@@ -158,8 +169,8 @@ async fn gather_within_quota(
     Gathered::default()
 }
 
-/// Reads until there are `min_bytes`, a partition has an error, nothing more fits, or the time is over. No read waits
-/// for the archive: all partitions wait together, for commits and for blocks alike.
+/// Reads until there are `min_bytes`, a partition has an error or is elsewhere, nothing more fits, or the time is over.
+/// No read waits for the archive: all partitions wait together, for commits and for blocks alike.
 async fn gather(
     client: &Client,
     request: &Request,
@@ -178,7 +189,7 @@ async fn gather(
             // The client may have lost its right while it waited.
             let may_read =
                 || names.get(reading.topic).is_some_and(|name| client.caller.may(Need::on(Action::Subscribe, name)));
-            if let (Some(led), ErrorCode::NONE) = (led, reading.error) {
+            if let (Some(led), ErrorCode::NONE, None) = (led, reading.error, reading.follower) {
                 let is_allowed = led.readable_end() <= reading.next || may_read();
                 let before = reading.next;
                 let read = if is_allowed {
@@ -194,12 +205,12 @@ async fn gather(
             }
         }
         let is_full = gathered.room == 0 || readings.iter().all(|reading| reading.room == 0);
-        let has_error = readings.iter().any(|reading| reading.error != ErrorCode::NONE);
+        let must_act = readings.iter().any(|reading| reading.error != ErrorCode::NONE || reading.follower.is_some());
         // kafka-go goes back to the start of the partition if it gets no record but a gap before its time is over.
         let has_only_gaps = gathered.bytes == 0 && readings.iter().any(|reading| reading.gap.is_some());
         let end = if has_only_gaps { end + GAP_DELAY } else { end };
         let is_enough = gathered.bytes >= size(request.min_bytes) && !has_only_gaps;
-        if is_enough || is_full || has_error || Instant::now() >= end {
+        if is_enough || is_full || must_act || Instant::now() >= end {
             return gathered;
         }
         if has_moved {
@@ -254,6 +265,7 @@ impl Reading {
             batches: Vec::new(),
             gap: None,
             waits_for_archive: false,
+            follower: None,
         }
     }
 
@@ -342,6 +354,7 @@ impl Reading {
             // The server has left their batches out.
             aborted_transactions: (led.isolation == Isolation::ReadCommitted).then(Vec::new),
             log_start_offset: kafka_offset(status.log_start),
+            preferred_read_replica: self.follower.unwrap_or(-1),
             records: Records::Batches(batches),
             ..data
         }

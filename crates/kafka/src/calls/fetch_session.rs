@@ -172,7 +172,10 @@ impl Kept {
             data.last_stable_offset,
             data.log_start_offset,
         ]);
-        std::mem::replace(&mut self.told, ends) != ends || ends.is_none() || has_records
+        std::mem::replace(&mut self.told, ends) != ends
+            || ends.is_none()
+            || has_records
+            || data.preferred_read_replica >= 0
     }
 }
 

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 
 use futures_util::stream::{self, StreamExt};
-use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{Isolation, LedPartition};
+use liftbridge_auth::Action;
+use liftbridge_broker::{Isolation, LedPartition, NotLed};
 use liftbridge_commitlog::{TimeGoal, TimedOffset, kafka_epoch, kafka_offset};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::list_offsets::{
@@ -36,14 +36,9 @@ pub(super) fn isolated(mut led: LedPartition, level: i8) -> LedPartition {
     led
 }
 
-/// The partition, if this server leads it under the epoch that the client knows. -1 = the client knows none.
-pub(super) fn led_under(
-    client: &Client,
-    admitted: &Authorized<()>,
-    (topic, partition): (&str, i32),
-    known_epoch: i32,
-) -> Result<LedPartition, ErrorCode> {
-    let led = client.broker().reading().led(admitted, topic, partition).map_err(Failure::from)?;
+/// The partition, if it was found under the epoch that the client knows. -1 = the client knows none.
+pub(super) fn under_epoch(found: Result<LedPartition, NotLed>, known_epoch: i32) -> Result<LedPartition, ErrorCode> {
+    let led = found.map_err(Failure::from)?;
     match (known_epoch.min(kafka_epoch(led.epoch)) >= 0).then(|| known_epoch.cmp(&kafka_epoch(led.epoch))) {
         Some(Ordering::Less) => Err(ErrorCode::FENCED_LEADER_EPOCH),
         Some(Ordering::Greater) => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
@@ -52,7 +47,8 @@ pub(super) fn led_under(
 }
 
 fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedPartition, ErrorCode> {
-    led_under(client, &client.ask(Action::FetchPartitionMetadata, place.0)?, place, known_epoch)
+    let admitted = client.ask(Action::FetchPartitionMetadata, place.0)?;
+    under_epoch(client.broker().reading().led(&admitted, place.0, place.1), known_epoch)
 }
 
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {

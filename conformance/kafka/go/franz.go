@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -25,7 +26,8 @@ func writeByFranz(address, codec string) {
 }
 
 func readByFranz(address string, count int) {
-	consumer := must(kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumerGroup("franz-go"), kgo.ConsumeTopics(topic)))
+	consumer := must(kgo.NewClient(kgo.SeedBrokers(address), kgo.ConsumerGroup("franz-go"), kgo.ConsumeTopics(topic),
+		kgo.Rack(os.Getenv("RACK"))))
 	defer consumer.Close()
 	for count > 0 {
 		fetches := consumer.PollFetches(context.Background())

@@ -17,7 +17,7 @@ use liftbridge_kafka_codec::{ErrorCode, Records};
 use liftbridge_types::{Codec, Offset};
 use tokio::time::{Instant, timeout_at};
 
-use super::fetch_racks::Rack;
+use super::fetch_racks::{Rack, leader_elsewhere};
 use super::list_offsets::{isolated, under_epoch};
 use crate::failure::Failure;
 use crate::session::Client;
@@ -56,8 +56,8 @@ struct Reading {
     gap: Option<KafkaBatch>,
     /// Whether its next batches are on their way from the archive.
     waits_for_archive: bool,
-    /// The server to which the consumer is sent, in place of any batches.
-    follower: Option<i32>,
+    /// The server to which the consumer is sent, in place of batches.
+    sent_to: Option<i32>,
 }
 
 /// What the whole response has so far.
@@ -92,8 +92,8 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
                 under_epoch(found, partition.current_leader_epoch)
             });
             let reading = Reading::new(position, partition, &led);
-            let follower = led.as_ref().ok().and_then(|led| rack.follower(client, led, reading.next));
-            readings.push(Reading { follower, ..reading });
+            let sent_to = led.as_ref().ok().and_then(|led| rack.follower(client, led, reading.next));
+            readings.push(Reading { sent_to, ..reading });
             leaders.push(led.ok().map(|led| isolated(led, request.isolation_level)));
         }
         names.push(admitted.map(|(_, name)| name).unwrap_or_default());
@@ -105,7 +105,10 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
         partitions: Vec::new(),
     };
     let mut responses = Vec::from_iter(request.topics.into_iter().map(topic));
-    for (reading, led) in readings.into_iter().zip(&leaders) {
+    for (mut reading, led) in readings.into_iter().zip(&leaders) {
+        if reading.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && !request.rack_id.is_empty() {
+            reading.sent_to = names.get(reading.topic).and_then(|name| leader_elsewhere(client, name, reading.index));
+        }
         if let Some(topic) = responses.get_mut(reading.topic) {
             topic.partitions.push(reading.into_data(led.as_ref(), version));
         }
@@ -189,7 +192,7 @@ async fn gather(
             // The client may have lost its right while it waited.
             let may_read =
                 || names.get(reading.topic).is_some_and(|name| client.caller.may(Need::on(Action::Subscribe, name)));
-            if let (Some(led), ErrorCode::NONE, None) = (led, reading.error, reading.follower) {
+            if let (Some(led), ErrorCode::NONE, None) = (led, reading.error, reading.sent_to) {
                 let is_allowed = led.readable_end() <= reading.next || may_read();
                 let before = reading.next;
                 let read = if is_allowed {
@@ -205,7 +208,7 @@ async fn gather(
             }
         }
         let is_full = gathered.room == 0 || readings.iter().all(|reading| reading.room == 0);
-        let must_act = readings.iter().any(|reading| reading.error != ErrorCode::NONE || reading.follower.is_some());
+        let must_act = readings.iter().any(|reading| reading.error != ErrorCode::NONE || reading.sent_to.is_some());
         // kafka-go goes back to the start of the partition if it gets no record but a gap before its time is over.
         let has_only_gaps = gathered.bytes == 0 && readings.iter().any(|reading| reading.gap.is_some());
         let end = if has_only_gaps { end + GAP_DELAY } else { end };
@@ -265,7 +268,7 @@ impl Reading {
             batches: Vec::new(),
             gap: None,
             waits_for_archive: false,
-            follower: None,
+            sent_to: None,
         }
     }
 
@@ -341,8 +344,13 @@ impl Reading {
         let is_unreadable =
             version < ZSTD_VERSION && self.batches.iter().any(|batch| batch.head().codec == Codec::Zstd);
         let error_code = if is_unreadable { ErrorCode::UNSUPPORTED_COMPRESSION_TYPE } else { self.error };
-        let data =
-            PartitionData { partition_index: self.index, error_code, high_watermark: -1, ..PartitionData::default() };
+        let data = PartitionData {
+            partition_index: self.index,
+            error_code,
+            high_watermark: -1,
+            preferred_read_replica: self.sent_to.unwrap_or(-1),
+            ..PartitionData::default()
+        };
         let Some(led) = led.filter(|_| error_code == ErrorCode::NONE) else { return data };
         let (status, batches) = (led.status(), self.batches);
         let heads = batches.iter().map(KafkaBatch::head).filter(|head| !head.is_control);
@@ -354,7 +362,6 @@ impl Reading {
             // The server has left their batches out.
             aborted_transactions: (led.isolation == Isolation::ReadCommitted).then(Vec::new),
             log_start_offset: kafka_offset(status.log_start),
-            preferred_read_replica: self.follower.unwrap_or(-1),
             records: Records::Batches(batches),
             ..data
         }

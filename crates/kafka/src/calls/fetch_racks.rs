@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_broker::{KafkaNode, LedPartition};
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, PartitionId};
 use tokio::time::Instant;
 
 use crate::session::Client;
@@ -45,4 +45,12 @@ impl Rack {
         client.sent_away_at = Some(Instant::now());
         Some(follower)
     }
+}
+
+/// The leader to which a refused consumer with a rack is sent back. An error alone does not move franz-go: it stays
+/// with a follower for half an hour, unless the leader changes.
+pub(super) fn leader_elsewhere(client: &Client, topic: &str, partition: i32) -> Option<i32> {
+    let (stream, nodes) = (client.topic(topic).ok()?, client.nodes());
+    let leader = stream.partition(PartitionId::new(partition.try_into().ok()?)?)?.leader.as_ref();
+    nodes.reachable_one(leader.filter(|id| *id != client.broker().id())).map(|(node, _)| node.number)
 }

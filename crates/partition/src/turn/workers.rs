@@ -200,7 +200,7 @@ impl<J: Job> Workers<J> {
 }
 
 impl<J: Job> Shared<J> {
-    /// Wakes or starts a thread if the waiting jobs need one, to take them or to watch them. That thread calls the next.
+    /// Wakes or starts a thread if the waiting jobs need one to take or watch them. That thread calls the next.
     fn call_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
         if queue.jobs.is_empty() || queue.is_waking || (queue.is_watched && !self.has_room(queue)) {
             return;

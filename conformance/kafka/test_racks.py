@@ -4,10 +4,9 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
-from confluent_kafka import TopicPartition
-
 from brokers import Brokers, background, tool_command
 from clients import Admin, consumer, numbered, produce
+from confluent_kafka import TopicPartition
 from raw_requests import Connection
 from server import wait_until
 

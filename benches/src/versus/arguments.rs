@@ -92,8 +92,16 @@ struct Names {
 impl VersusArguments {
     /// One contender for each server and way to publish.
     pub(super) fn lineup(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {
-        let Lineup { mut contenders, pairs } = self.with_franz(runtime, load)?;
-        let franz_count = contenders.len();
+        let mut lineup = self.with_franz(runtime, load)?;
+        if self.replicas == 1 {
+            lineup.contenders.extend(self.with_own_clients(runtime, load)?);
+        }
+        lineup.contenders.retain(|it| !self.skip.iter().any(|text| it.publishing().contains(text)));
+        Ok(lineup)
+    }
+
+    fn with_own_clients(&self, runtime: &Handle, load: &Load) -> Result<Vec<Box<dyn Contender>>, Failure> {
+        let mut contenders: Vec<Box<dyn Contender>> = Vec::new();
         if let Some(address) = &self.liftbridge {
             for way in [Way::Single, Way::Batches] {
                 for ack in [AckPolicy::Leader, AckPolicy::All] {
@@ -109,9 +117,7 @@ impl VersusArguments {
         if let Some(address) = &self.nats {
             contenders.push(Box::new(JetStream::connect(runtime, address, self.nats_synced, load)?));
         }
-        contenders.truncate(if self.replicas > 1 { franz_count } else { usize::MAX });
-        contenders.retain(|it| !self.skip.iter().any(|text| it.publishing().contains(text)));
-        Ok(Lineup { contenders, pairs })
+        Ok(contenders)
     }
 
     fn with_franz(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {

@@ -17,7 +17,7 @@ use liftbridge_kafka_codec::{ErrorCode, Records};
 use liftbridge_types::{Codec, Offset};
 use tokio::time::{Instant, timeout_at};
 
-use super::fetch_racks::{Rack, leader_elsewhere};
+use super::fetch_racks::Rack;
 use super::list_offsets::{isolated, under_epoch};
 use crate::failure::Failure;
 use crate::session::Client;
@@ -106,8 +106,9 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
     };
     let mut responses = Vec::from_iter(request.topics.into_iter().map(topic));
     for (mut reading, led) in readings.into_iter().zip(&leaders) {
-        if reading.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && !request.rack_id.is_empty() {
-            reading.sent_to = names.get(reading.topic).and_then(|name| leader_elsewhere(client, name, reading.index));
+        if reading.error == ErrorCode::NOT_LEADER_OR_FOLLOWER {
+            reading.sent_to =
+                names.get(reading.topic).and_then(|name| rack.leader_elsewhere(client, name, reading.index));
         }
         if let Some(topic) = responses.get_mut(reading.topic) {
             topic.partitions.push(reading.into_data(led.as_ref(), version));

@@ -1,5 +1,5 @@
-//! The least program that takes Kafka's produce requests and syncs them before the ack. No server that does so can be
-//! much faster on the same machine, so it tells whether a missed goal is the fault of our code.
+//! The least program that takes Kafka's produce requests and syncs them before the ack. It shows a rate that
+//! the machine allows. That is no upper limit: several files, or a file that does not grow, are synced faster.
 //!
 //! It checks nothing, and cannot be read. All partitions share one file, which gets each request once for each replica.
 //! Each connection has a thread that writes. One more thread syncs and answers all that have come meanwhile.

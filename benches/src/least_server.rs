@@ -1,17 +1,18 @@
-//! The least program that takes Kafka's produce requests and syncs them before the ack. It shows a rate that
-//! the machine allows. That is no upper limit: several files, or a file that does not grow, are synced faster.
+//! The least program that takes Kafka's produce requests and syncs them before the ack. It shows rates that the
+//! machine allows, and its flags try other ways to the disk.
 //!
 //! It checks nothing, and cannot be read. All partitions share one file, which gets each request once for each replica.
-//! Each connection has a thread that writes. One more thread syncs and answers all that have come meanwhile.
+//! Each connection has a thread that writes. Another thread syncs and answers all that have come meanwhile.
 
 use std::fs::File;
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use futures_util::FutureExt as _;
 use liftbridge_kafka_codec::messages::{
     api_versions, create_topics, delete_topics, init_producer_id, list_offsets, metadata, produce,
@@ -24,6 +25,7 @@ use crate::Failure;
 /// Later versions of `Produce` name topics by their ids.
 const VERSION_MAX: i16 = 9;
 const REQUEST_BYTES_MAX: usize = 128 * 1024 * 1024;
+const RING_BYTES: u32 = 128 * 1024 * 1024;
 
 /// Takes Kafka's produce requests, and syncs them before the ack. For `ratios versus --least`.
 #[derive(Debug, Parser)]
@@ -31,15 +33,35 @@ struct Arguments {
     /// The address to listen on.
     #[arg(long, default_value = "127.0.0.1:29092")]
     listen: SocketAddr,
+    /// Where the requests go.
+    #[arg(long, value_enum, default_value_t = Disk::Growing)]
+    disk: Disk,
+    /// How many syncs may run at a time.
+    #[arg(long, default_value_t = 1)]
+    syncers: usize,
     /// Where its file is. The file has no name.
     directory: PathBuf,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Disk {
+    /// To the end of a file, as in a log.
+    Growing,
+    /// Over the oldest requests, so that no sync writes metadata. A real log would have to write them once more.
+    Ring,
+    /// Nowhere. No server can be faster with this client.
+    None,
+}
+
 struct Server {
     address: SocketAddr,
+    disk: Disk,
     file: File,
     state: Mutex<State>,
     written: Condvar,
+    /// How many rounds have their answers. Clients expect them in order.
+    answered_rounds: Mutex<u64>,
+    answered: Condvar,
 }
 
 #[derive(Default)]
@@ -47,6 +69,8 @@ struct State {
     /// The last one that was created.
     topic: create_topics::CreatableTopic,
     waiting: Vec<Answer>,
+    position: u64,
+    begun_rounds: u64,
 }
 
 struct Answer {
@@ -59,19 +83,27 @@ struct Answer {
 /// # Errors
 /// When it cannot listen, or the disk fails.
 pub fn run() -> Result<(), Failure> {
-    let Arguments { listen, directory } = Arguments::parse();
+    let Arguments { listen, disk, syncers, directory } = Arguments::parse();
     let (listener, file) = (TcpListener::bind(listen)?, tempfile::tempfile_in(directory)?);
     let address = listener.local_addr()?;
-    let server = Arc::new(Server { address, file, state: Mutex::default(), written: Condvar::new() });
-    let accepting = Arc::clone(&server);
+    if disk == Disk::Ring {
+        std::io::copy(&mut std::io::repeat(0).take(RING_BYTES.into()), &mut &file)?;
+        file.sync_data()?;
+    }
+    let (state, written, answered_rounds, answered) = Default::default();
+    let server = Arc::new(Server { address, disk, file, state, written, answered_rounds, answered });
+    let (failed, failures) = std::sync::mpsc::channel();
+    for (server, failed) in std::iter::repeat_n((Arc::clone(&server), failed), syncers) {
+        std::thread::spawn(move || failed.send(server.sync_and_answer()));
+    }
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            let server = Arc::clone(&accepting);
+            let server = Arc::clone(&server);
             // A client that leaves ends its thread with an error.
             std::thread::spawn(move || server.serve(&Arc::new(client)));
         }
     });
-    server.sync_and_answer()
+    failures.recv()?
 }
 
 impl Server {
@@ -80,11 +112,17 @@ impl Server {
             let mut state = self.state.lock();
             self.written.wait_while(&mut state, |state| state.waiting.is_empty());
             let waiting = std::mem::take(&mut state.waiting);
+            let round = state.begun_rounds;
+            state.begun_rounds += 1;
             drop(state);
             self.file.sync_data()?;
+            let mut answered_rounds = self.answered_rounds.lock();
+            self.answered.wait_while(&mut answered_rounds, |count| *count < round);
             for run in waiting.chunk_by(|one, other| Arc::ptr_eq(&one.client, &other.client)) {
                 let _ = send(&run[0].client, &Vec::from_iter(run.iter().map(|it| it.frame.clone())));
             }
+            *answered_rounds += 1;
+            self.answered.notify_all();
         }
     }
 
@@ -110,9 +148,16 @@ impl Server {
     }
 
     fn store(&self, request: &Bytes, answer: Answer) -> Result<(), Failure> {
+        if self.disk == Disk::None {
+            return Ok(send(&answer.client, &[answer.frame])?);
+        }
         let mut state = self.state.lock();
         for _ in 0..state.topic.replication_factor {
-            (&self.file).write_all(request)?;
+            if self.disk == Disk::Ring && state.position + request.len() as u64 > RING_BYTES.into() {
+                state.position = 0;
+            }
+            self.file.write_all_at(request, state.position)?;
+            state.position += request.len() as u64;
         }
         state.waiting.push(answer);
         drop(state);
@@ -121,7 +166,7 @@ impl Server {
     }
 
     fn answer_other(&self, header: &RequestHeader, reader: &mut Reader) -> Result<Frame, Failure> {
-        let topic = &mut self.state.lock().topic;
+        let State { topic, position, .. } = &mut *self.state.lock();
         match header.key {
             key if key == api_versions::Request::API.key => answer(header, reader, versions),
             key if key == metadata::Request::API.key => {
@@ -141,8 +186,10 @@ impl Server {
                 })
             }
             key if key == delete_topics::Request::API.key => {
-                self.file.set_len(0)?;
-                std::io::Seek::rewind(&mut &self.file)?;
+                if self.disk == Disk::Growing {
+                    self.file.set_len(0)?;
+                    *position = 0;
+                }
                 answer(header, reader, |_: delete_topics::Request| delete_topics::Response {
                     responses: vec![Default::default()],
                     ..Default::default()

@@ -38,9 +38,10 @@ pub struct VersusArguments {
     /// processor time of these clients includes the start of Java.
     #[arg(long, value_name = "DIR", group = "kafka_clients")]
     kafka_home: Option<PathBuf>,
-    /// The program `least-server`, which only syncs what it gets. It shows what the machine allows in each shape.
+    /// The program `least-server`, which only syncs what it gets. It shows what the machine allows in each shape. Can be
+    /// repeated, for its different flags.
     #[arg(long, value_name = "HOST:PORT", requires = "liftbridge_kafka")]
-    least: Option<String>,
+    least: Vec<String>,
     /// The replicas of each partition. With more than one, the servers are clusters, and only franz-go drives them.
     #[arg(long, default_value_t = 1, requires = "liftbridge_kafka")]
     replicas: u16,
@@ -135,7 +136,7 @@ impl VersusArguments {
                 names
             };
             let ours = add(Server::Liftbridge { runtime: runtime.clone(), client: client.clone() }, address);
-            let least = self.least.as_ref().map(|address| add(Server::Least, address).publishing);
+            let least = Vec::from_iter(self.least.iter().map(|address| add(Server::Least, address).publishing));
             let Some(address) = &self.kafka else { continue };
             let (kafka, flushed) = (add(Server::Kafka, address), add(Server::FlushedKafka, address));
             let pair = |ours: Option<&String>, theirs: Option<&String>| {
@@ -143,11 +144,11 @@ impl VersusArguments {
             };
             let pairs = [
                 pair(Some(&ours.publishing), Some(&kafka.publishing)),
-                pair(least.as_ref(), Some(&kafka.publishing)),
                 pair(Some(&ours.publishing), Some(&flushed.publishing)),
                 pair(ours.reading.as_ref(), kafka.reading.as_ref()),
             ];
-            lineup.pairs.extend(pairs.into_iter().flatten());
+            let of_least = least.iter().map(|least| pair(Some(least), Some(&kafka.publishing)));
+            lineup.pairs.extend(pairs.into_iter().chain(of_least).flatten());
         }
         Ok(lineup)
     }

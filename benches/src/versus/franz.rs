@@ -123,7 +123,7 @@ impl Franz {
         let server = match self.server {
             Server::Liftbridge { .. } => "Liftbridge",
             Server::Kafka | Server::FlushedKafka => "Kafka",
-            Server::Least => "least server",
+            Server::Least => &format!("least server at {}", self.address),
         };
         format!("{server}, franz-go {work} {}", self.shape.name)
     }

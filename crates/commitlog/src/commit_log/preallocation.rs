@@ -15,13 +15,15 @@ use crate::error::{AppendError, LogError};
 use crate::storage::BLOCK_BYTES;
 
 /// For larger syncs, writing their bytes twice would cost more than it saves.
-const SYNC_BYTES_MAX: u64 = 32 * 1024;
+const SYNC_BYTES_MAX: u64 = 128 * 1024;
 /// From how many syncs the usual size is judged. A log that is rarely written gets no zeros.
 const SYNCS_JUDGED_MIN: u64 = 8;
 /// For how many syncs zeros are written at once.
 const SYNCS_AHEAD: u64 = 32;
+/// More zeros at once would delay their sync for too long.
+const AHEAD_BYTES_MAX: u64 = 1024 * 1024;
 /// The most zeros after the last batch.
-pub(crate) const ZEROS_BYTES_MAX: u64 = SYNC_BYTES_MAX * SYNCS_AHEAD + BLOCK_BYTES as u64;
+pub(crate) const ZEROS_BYTES_MAX: u64 = AHEAD_BYTES_MAX + BLOCK_BYTES as u64;
 
 /// The zeros of the active segment, or of the journal's newest file.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +50,8 @@ impl Preallocation {
         if usual_bytes > SYNC_BYTES_MAX {
             return None;
         }
-        self.end = (unsynced.end + usual_bytes * SYNCS_AHEAD).next_multiple_of(BLOCK_BYTES as u64).min(file_bytes_max);
+        let ahead = AHEAD_BYTES_MAX.min(usual_bytes * SYNCS_AHEAD);
+        self.end = (unsynced.end + ahead).next_multiple_of(BLOCK_BYTES as u64).min(file_bytes_max);
         Some(unsynced.end..self.end).filter(|zeros| !zeros.is_empty())
     }
 }
@@ -134,6 +137,7 @@ mod tests {
             (0..100).find_map(|sync| preallocation.before_sync(sync * every..sync * every + 100, u64::MAX))
         };
         assert_eq!(zeros(100), Some(800..4096));
+        assert!(zeros(SYNC_BYTES_MAX).is_some_and(|zeros| zeros.end - zeros.start <= ZEROS_BYTES_MAX));
         assert_eq!(zeros(2 * SYNC_BYTES_MAX), None, "large syncs ran between the small ones");
     }
 

@@ -24,10 +24,14 @@ impl Turn<'_> {
             }
             let Some(sync) = open.log.prepare_sync()?.map(Arc::new) else { return Ok(()) };
             let (context, target) = (&partition.context, Arc::clone(partition));
+            let is_crowded = context.server.syncers.is_crowded(partition.host.workers.queued());
+            // Zeros make one sync faster, but give a busy disk more to write.
+            if !is_crowded {
+                open.log.preallocate()?;
+            }
             let report = move |synced| target.post(Event::Synced(synced));
-            match context.server.syncers.start((&context.directory, &sync), partition.host.workers.queued(), report) {
+            match context.server.syncers.start((&context.directory, &sync), is_crowded, report) {
                 Started::No => {
-                    open.log.preallocate()?;
                     partition.host.workers.blocking(|| open.sync())?;
                     // With followers, publishers get their answers only when the followers have synced too, and send
                     // again after that.

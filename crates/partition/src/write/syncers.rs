@@ -97,17 +97,21 @@ impl Syncers {
         self.shared.journal_from.lock().get_or_insert(Duration::ZERO);
     }
 
-    /// Starts the sync of the log in `directory`, unless the turn had better run it. `queued_turns` is how many other
-    /// partitions wait for a turn. `report` gets the outcome on another thread.
+    /// Whether many partitions wait. `queued_turns` is how many of them wait for a turn.
+    pub(crate) fn is_crowded(&self, queued_turns: usize) -> bool {
+        self.shared.waiting.load(Ordering::Relaxed) + queued_turns >= self.rules.journal_waiting_min
+    }
+
+    /// Starts the sync of the log in `directory`, unless the turn had better run it. `report` gets the outcome on
+    /// another thread.
     pub(crate) fn start(
         &self,
         (directory, sync): (&str, &Arc<PendingSync>),
-        queued_turns: usize,
+        is_crowded: bool,
         report: impl FnOnce(Synced) + Send + 'static,
     ) -> Started {
         let shared = &self.shared;
         let is_large = sync.bytes() >= self.rules.beside_bytes_min;
-        let is_crowded = shared.waiting.load(Ordering::Relaxed) + queued_turns >= self.rules.journal_waiting_min;
         if !is_large && !is_crowded {
             return Started::No;
         }

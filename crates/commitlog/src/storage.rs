@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod conformance;
 mod disk;
+mod durable_parents;
 mod faulty;
 mod medium_file;
 mod memory;

@@ -8,6 +8,10 @@
 //! 16  CRC-32C of state     4
 //! 20  state
 //! ```
+//!
+//! A new log may have an empty file. Its user then reads all batches, so the file counts only while none is removed.
+
+use std::io;
 
 use liftbridge_types::Offset;
 
@@ -43,11 +47,30 @@ impl CommitLog {
     }
 
     /// The stored state of producers, and the offset before which it holds. `None` if the file is missing or damaged.
+    /// After [`CommitLog::begin_producers`], the state is empty and the offset is 0.
     ///
     /// # Errors
     /// When the medium cannot be read.
     pub fn read_producers(&self) -> Result<Option<(Offset, Vec<u8>)>, LogError> {
-        Ok(small_file::read(self.storage(), PRODUCERS, BYTES_MAX)?.and_then(decode))
+        Ok(small_file::read(self.storage(), PRODUCERS, BYTES_MAX)?.and_then(|it| decode(it, self.log_start())))
+    }
+
+    /// Creates an empty file if the log has had no batch and has no such file. Returns whether it did. Unlike
+    /// [`CommitLog::write_producers`], this needs no sync of its own. The file is durable before the first batch is.
+    ///
+    /// # Errors
+    /// As [`CommitLog::write_producers`].
+    pub fn begin_producers(&mut self) -> Result<bool, AppendError> {
+        self.check_usable()?;
+        if self.log_end() > Offset::ZERO {
+            return Ok(false);
+        }
+        self.names_durable = false;
+        match self.storage().create(PRODUCERS) {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => Err(LogError::new("create", PRODUCERS, error).into()),
+        }
     }
 
     /// Durably replaces the stored state of producers.
@@ -76,7 +99,7 @@ impl Rehearsal {
     /// Whether the log has a file `producers` that cannot be read or has a wrong checksum.
     pub fn has_damaged_producers(&self) -> bool {
         match small_file::read(self.storage(), PRODUCERS, BYTES_MAX) {
-            Ok(content) => content.is_some_and(|content| decode(content).is_none()),
+            Ok(content) => content.is_some_and(|content| decode(content, self.offsets().start).is_none()),
             Err(_) => true,
         }
     }
@@ -98,7 +121,10 @@ fn decode_head(head: &[u8; HEAD_BYTES]) -> Option<(Offset, u32)> {
     (*head == encode_head(end, state_crc)).then_some((end, state_crc))
 }
 
-fn decode(mut content: Vec<u8>) -> Option<(Offset, Vec<u8>)> {
+fn decode(mut content: Vec<u8>, log_start: Offset) -> Option<(Offset, Vec<u8>)> {
+    if content.is_empty() && log_start == Offset::ZERO {
+        return Some((Offset::ZERO, content));
+    }
     let (end, state_crc) = decode_head(content.first_chunk()?)?;
     content.drain(..HEAD_BYTES);
     (crc32c(&content) == state_crc).then_some((end, content))
@@ -107,7 +133,8 @@ fn decode(mut content: Vec<u8>) -> Option<(Offset, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{LogOptions, MemoryVolume, Volume};
+    use crate::testing::append;
+    use crate::{FaultyVolume, LogOptions, MemoryVolume, Volume};
 
     #[test]
     fn the_state_outlasts_the_process_until_it_is_removed() {
@@ -122,13 +149,42 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_was_begun_is_durable_with_the_next_batch() {
+        for seed in 0..20 {
+            let volume = FaultyVolume::new(seed);
+            let open = || CommitLog::open(volume.directory("log"), LogOptions::default()).unwrap().0;
+            let mut log = open();
+            assert!(log.begin_producers().unwrap());
+            append(&mut log, 1);
+            drop(log);
+            volume.crash();
+            assert_eq!(open().producers_end().unwrap(), Some(Offset::ZERO));
+            assert_eq!(open().read_producers().unwrap(), Some((Offset::ZERO, Vec::new())));
+        }
+    }
+
+    #[test]
+    fn only_a_new_log_begins_the_file_and_only_once() {
+        let (mut log, _) = CommitLog::open(MemoryVolume::new().directory("log"), LogOptions::default()).unwrap();
+        assert_eq!([(); 2].map(|()| log.begin_producers().unwrap()), [true, false]);
+        append(&mut log, 1);
+        log.remove_producers().unwrap();
+        assert!(!log.begin_producers().unwrap());
+    }
+
+    #[test]
+    fn an_empty_file_is_damaged_when_batches_are_removed() {
+        assert_eq!(decode(Vec::new(), Offset::new(1)), None);
+    }
+
+    #[test]
     fn every_wrong_bit_is_found() {
         let whole = [&encode_head(Offset::new(7), crc32c(b"state"))[..], b"state"].concat();
         assert_eq!((&whole[..4], &whole[8..16]), (&b"LBP\x01"[..], &[7, 0, 0, 0, 0, 0, 0, 0][..]));
         for bit in 0..whole.len() * 8 {
             let mut damaged = whole.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode(damaged), None, "bit {bit}");
+            assert_eq!(decode(damaged, Offset::ZERO), None, "bit {bit}");
         }
     }
 }

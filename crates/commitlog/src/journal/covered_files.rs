@@ -90,6 +90,13 @@ impl CoveredFiles {
             > 0
     }
 
+    /// Lets the entries of one log go if it is missing. Each new file asks for this, so it looks at no other log.
+    pub(super) fn give_up_missing_in(&mut self, directory: &str) {
+        if self.in_directory(directory).any(|(_, need)| matches!(need, Need::ItsLog)) {
+            self.give_up_missing(|other| other != directory);
+        }
+    }
+
     /// Notes that a sync of a file has failed.
     pub(super) fn note_failed_sync(&mut self, path: &str) {
         if let Some(file) = self.files.get_mut(path) {

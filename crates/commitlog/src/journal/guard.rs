@@ -36,7 +36,7 @@ impl GuardedDirectory {
     fn replacing<T>(&self, name: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let Some(path) = self.log_path(name) else { return work() };
         // If the log was missing, it begins anew.
-        self.journal.give_up_missing(|directory| directory != self.path);
+        self.journal.state.lock().covered.give_up_missing_in(&self.path);
         self.journal.make_way(|covered| covered.reaching(&path, 0))?;
         work().inspect(|_| self.journal.state.lock().covered.forget_failure(&path))
     }

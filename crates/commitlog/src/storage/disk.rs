@@ -1,15 +1,15 @@
 //! A volume on a file system.
 
-use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::directory_lock::DirectoryLockError;
 use crate::log_lock::{LogLock, check_unlocked};
+use crate::storage::durable_parents::{DurableParents, non_empty, parent, sync_path};
 use crate::storage::medium_file::MediumFile;
 use crate::storage::path::{check_name, check_path, check_path_below_root};
 use crate::storage::{FileEntry, Storage, StorageFile, Volume};
@@ -319,60 +319,6 @@ fn is_behind_broken_link(path: &Path) -> bool {
     nearest.is_some_and(|nearest| nearest.is_symlink() && !nearest.exists())
 }
 
-/// Directories whose names this volume has made durable, and which contain others. The first file of each log would
-/// otherwise sync all of them again.
-#[derive(Debug, Default)]
-struct DurableParents(Mutex<HashSet<PathBuf>>);
-
-impl DurableParents {
-    /// Creates `directory` and its parents if necessary, and makes them durable.
-    ///
-    /// Parents up to the root of the volume are synced once even if they exist, because the process that created them
-    /// may not have synced them. The root and the directories above it are synced only when they are created.
-    fn create(&self, root: &Path, directory: &Path) -> io::Result<()> {
-        let is_below_root = directory != root && directory.starts_with(root);
-        if !directory.try_exists()? {
-            // Before it exists again, so that no other thread takes the new one for durable.
-            self.forget(directory);
-        } else if !is_below_root || self.known().contains(directory) {
-            return Ok(());
-        }
-        let parent = parent(directory);
-        self.create(root, parent)?;
-        self.known().insert(parent.to_owned());
-        match fs::create_dir(directory) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-            _ => sync_path(parent),
-        }
-    }
-
-    /// Forgets `directory` and those in it.
-    fn forget(&self, directory: &Path) {
-        let mut known = self.known();
-        if known.contains(directory) {
-            known.retain(|it| !it.starts_with(directory));
-        }
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashSet<PathBuf>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The directory that contains `path`.
-fn parent(path: &Path) -> &Path {
-    non_empty(path.parent().unwrap_or(path))
-}
-
-/// The parent of a relative path can be the empty path, which system calls do not accept. Replaces it with `.`.
-fn non_empty(path: &Path) -> &Path {
-    if path.as_os_str().is_empty() { Path::new(".") } else { path }
-}
-
-fn sync_path(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -393,7 +339,7 @@ mod tests {
     fn a_parent_counts_as_durable_only_until_it_is_gone() {
         let root = tempfile::tempdir().unwrap();
         let (volume, stream) = (DiskVolume::new(root.path()), root.path().join("streams/a"));
-        let is_known = || volume.parents.known().contains(&stream);
+        let is_known = || volume.parents.has(&stream);
         let remove = || volume.remove_directory("streams").unwrap();
         let rename = || volume.rename_directory("streams/a", "trash/a").unwrap();
         for take_away in [&remove as &dyn Fn(), &rename] {

@@ -165,7 +165,8 @@ impl KnownLogs {
     /// stays unlocked while the log is open: the server has locked the data directory, and one descriptor for each
     /// idle partition would be too many.
     pub(crate) fn watched(self: &Arc<Self>, log: LogKey, directory: Arc<dyn Storage>) -> Arc<dyn Storage> {
-        Arc::new(Watched { directory, log, is_noted: AtomicBool::new(false), begun: Arc::clone(self) })
+        let (is_noted, is_just_synced) = Default::default();
+        Arc::new(Watched { directory, log, is_noted, is_just_synced, begun: Arc::clone(self) })
     }
 }
 
@@ -206,10 +207,18 @@ struct Watched {
     directory: Arc<dyn Storage>,
     log: LogKey,
     is_noted: AtomicBool,
+    /// Whether no name has changed since the sync before the note. The log's own sync can then be left out.
+    is_just_synced: AtomicBool,
     begun: Arc<KnownLogs>,
 }
 
 impl Watched {
+    /// The directory, for a change of its names.
+    fn changing(&self) -> &dyn Storage {
+        self.is_just_synced.store(false, Ordering::Relaxed);
+        &*self.directory
+    }
+
     /// Whether this file is the first one to show that there is a log. A key comes before its segment, and a start that
     /// finds only the key must not take the log for lost.
     fn begins_with(&self, name: &str) -> bool {
@@ -231,7 +240,7 @@ impl Watched {
 
 impl Storage for Watched {
     fn create(&self, name: &str) -> io::Result<Arc<dyn StorageFile>> {
-        let file = self.directory.create(name)?;
+        let file = self.changing().create(name)?;
         if self.begins_with(name) {
             let written = self.directory.sync_directory().and_then(|()| self.begun.write(self.log));
             // A caller that is told that there is no file must be able to create it later.
@@ -239,6 +248,7 @@ impl Storage for Watched {
             // From here on the note may be on the medium, so the file has to stay.
             self.begun.make_durable(self.log, note)?;
             self.is_noted.store(true, Ordering::Relaxed);
+            self.is_just_synced.store(true, Ordering::Relaxed);
         }
         Ok(file)
     }
@@ -259,16 +269,16 @@ impl Storage for Watched {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.directory.rename(from, to)?;
+        self.changing().rename(from, to)?;
         self.note_for(to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.directory.remove(name)
+        self.changing().remove(name)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.directory.sync_directory()
+        if self.is_just_synced.swap(false, Ordering::Relaxed) { Ok(()) } else { self.directory.sync_directory() }
     }
 
     /// Another program may have opened the log before the server locked the data directory.
@@ -352,6 +362,18 @@ mod tests {
             if first.append(&mut records, LeaderEpoch::new(1), Timestamp::from_nanos(1)).is_err() {
                 check_not_missed(&volume, after);
             }
+        }
+    }
+
+    #[test]
+    fn a_name_that_follows_the_note_gets_its_sync() {
+        for seed in 0..20 {
+            let volume = FaultyVolume::new(seed);
+            let directory = Arc::new(KnownLogs::open(&volume).unwrap()).watched(log(7, 0), volume.directory("log"));
+            directory.create(SEGMENT).and_then(|_| directory.create("other")).unwrap();
+            directory.sync_directory().unwrap();
+            volume.crash();
+            assert_eq!(volume.directory("log").list().unwrap().len(), 2);
         }
     }
 

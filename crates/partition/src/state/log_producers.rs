@@ -162,7 +162,8 @@ impl LogProducers {
         // One error need not mean damage, and only the file knows the producers of removed messages.
         let read = log.read_producers().or_else(|_| log.read_producers());
         if let Some((end, bytes)) = unless_unreadable(read, None)?
-            && let Some(state) = Producers::decode(&bytes, end, salt)
+            && let Some(state) =
+                if bytes.is_empty() { Some(Producers::new(salt)) } else { Producers::decode(&bytes, end, salt) }
         {
             self.file_bytes = bytes.len() as u64;
             return Ok((end, state));
@@ -203,7 +204,9 @@ impl LogProducers {
     /// Call this before a batch with a stamp or an id is appended.
     pub(crate) fn prepare_append(&mut self, log: &mut CommitLog, damaged: &mut Damage) -> Result<(), AppendError> {
         self.load(log, damaged)?;
-        if self.file_end.is_none() {
+        if self.file_end.is_none() && log.begin_producers()? {
+            self.file_end = Some(Offset::ZERO);
+        } else if self.file_end.is_none() {
             self.write(log, log.high_watermark().min(log.durable_end()))?;
         } else if self.may_lack_file && !matches!(log.producers_end(), Ok(Some(_))) {
             self.write(log, Offset::ZERO)?;

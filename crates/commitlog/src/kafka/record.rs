@@ -26,6 +26,7 @@ pub struct KafkaRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// The encoded key, value and headers.
     pub(super) content: &'a [u8],
+    payload_bytes: usize,
     header_count: u32,
     headers: Cursor<'a>,
 }
@@ -43,14 +44,15 @@ impl<'a> KafkaRecord<'a> {
         if header_count as usize > HEADER_COUNT_MAX {
             return Err(RecordFault::Headers { count: header_count });
         }
-        let headers = body;
+        let bytes = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+        let (headers, mut payload_bytes) = (body, bytes(key) + bytes(value));
         for _ in 0..header_count {
-            nullable(&mut body)?.ok_or(RecordFault::Truncated)?;
-            nullable(&mut body)?;
+            payload_bytes += nullable(&mut body)?.ok_or(RecordFault::Truncated)?.len();
+            payload_bytes += bytes(nullable(&mut body)?);
         }
         let time = if head.has_append_time { head.max_time } else { head.base_time.wrapping_add(time_delta) };
         match body.remaining() {
-            0 => Ok(Self { offset_delta, time, key, value, content, header_count, headers }),
+            0 => Ok(Self { offset_delta, time, key, value, content, payload_bytes, header_count, headers }),
             bytes => Err(RecordFault::LeftOver { bytes }),
         }
     }
@@ -63,9 +65,7 @@ impl<'a> KafkaRecord<'a> {
 
     /// Bytes of the key, the value and the headers.
     pub fn payload_bytes(&self) -> usize {
-        let bytes = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
-        let headers: usize = self.headers().map(|(name, value)| name.len() + bytes(value)).sum();
-        bytes(self.key) + bytes(self.value) + headers
+        self.payload_bytes
     }
 }
 

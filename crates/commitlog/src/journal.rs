@@ -41,6 +41,8 @@ use crate::storage::{Storage, Volume};
 
 /// The most bytes of one round. Beyond them, logs sync their own files.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// For fewer files, settling does not start another thread.
+const FILES_OF_A_THREAD_MIN: usize = 16;
 
 /// The sizes of a [`Journal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,9 @@ pub struct JournalOptions {
     /// The size at which the journal is due to be settled. At three times this size it takes no more entries. Default
     /// and maximum: 64 MiB.
     pub settle_bytes: u64,
+    /// How many files are synced at a time when the journal is settled. With more than one, settling starts threads.
+    /// One thread cannot keep up with thousands of logs. Default: 1.
+    pub settle_threads: usize,
 }
 
 impl JournalOptions {
@@ -60,11 +65,11 @@ impl JournalOptions {
 
 impl Default for JournalOptions {
     fn default() -> Self {
-        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX }
+        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX, settle_threads: 1 }
     }
 }
 
-/// The journal of a volume. Any thread may call it. It starts no thread, and has no file until it gets an entry.
+/// The journal of a volume. Any thread may call it. It keeps no thread, and has no file until it gets an entry.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -278,13 +283,7 @@ impl Journal {
             state.holds_removed_file = false;
             (writer.number(), state.failure.take())
         };
-        let unsynced = self.state.lock().covered.unsynced();
-        for (path, sync) in unsynced {
-            match sync.run() {
-                Ok(()) => self.state.lock().covered.note_need(&path, Need::Nothing, sealed_end),
-                Err(_) => self.state.lock().covered.note_failed_sync(&path),
-            }
-        }
+        self.sync_covered(sealed_end);
         let storage = self.volume.directory(JOURNAL_DIRECTORY);
         let unwritten = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite));
         let kept = sealed.write_back(&*self.volume, &*storage, &unwritten)?;
@@ -301,6 +300,29 @@ impl Journal {
         state.sealed_bytes = 0;
         state.covered.forget_settled(sealed_end);
         Ok(Settled { kept, round_failure })
+    }
+
+    /// Syncs the files that have entries.
+    fn sync_covered(&self, sealed_end: u64) {
+        let unsynced = self.state.lock().covered.unsynced();
+        let thread_count = self.options.settle_threads.min(unsynced.len().div_ceil(FILES_OF_A_THREAD_MIN));
+        let unsynced = Mutex::new(unsynced.into_iter());
+        let next = || unsynced.lock().next();
+        let sync_all = || {
+            while let Some((path, sync)) = next() {
+                match sync.run() {
+                    Ok(()) => self.state.lock().covered.note_need(&path, Need::Nothing, sealed_end),
+                    Err(_) => self.state.lock().covered.note_failed_sync(&path),
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..thread_count {
+                // If the system refuses a thread, the others do its work.
+                drop(std::thread::Builder::new().name("settler".to_owned()).spawn_scoped(scope, sync_all));
+            }
+            sync_all();
+        });
     }
 
     /// Writes and syncs the entries that wait.

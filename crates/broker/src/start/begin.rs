@@ -311,7 +311,7 @@ fn open_metadata(
     if let Some(warning) = missing.warning() {
         tracing::warn!("{warning}");
     }
-    let journal = Journal::open(Arc::clone(&config.volume), config.syncs.journal)
+    let journal = Journal::open(Arc::clone(&config.volume), config.syncs.journal_options())
         .map_err(|error| StartError::Storage { reason: error.to_string() })?;
     if let Err(error) = directories::remove_leftovers(volume) {
         tracing::warn!(%error, "could not remove files left by interrupted deletions; the next start tries again");

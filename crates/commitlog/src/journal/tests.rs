@@ -331,7 +331,8 @@ fn a_journal_that_cannot_be_written_has_logs_sync_themselves_until_it_is_settled
 #[test]
 fn a_large_sync_and_a_full_journal_take_no_entry() {
     let volume = Arc::new(FaultyVolume::new(1));
-    let journal = Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150 }).unwrap();
+    let journal =
+        Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150, settle_threads: 1 }).unwrap();
     let (mut log, _) = CommitLog::open(journal.directory("a"), options()).unwrap();
     let mut is_taken = |batch_count| {
         (0..batch_count).for_each(|_| crate::testing::append(&mut log, 1));
@@ -415,4 +416,25 @@ fn small_rounds_overwrite_zeros_so_that_their_file_does_not_grow() {
     server.run(&over_zeros());
     assert_eq!(bytes(&server), before);
     server.crash_and_check("zeros behind the last round");
+}
+
+#[test]
+fn several_threads_settle_every_file_although_one_sync_fails() {
+    for seed in 0..8 {
+        let (volume, directories) = (FaultyVolume::new(seed), Vec::from_iter((0..100).map(|n| format!("logs/{n}"))));
+        let sizes = JournalOptions { settle_threads: 4, ..JournalOptions::default() };
+        let journal = Journal::open(Arc::new(volume.clone()), sizes).unwrap();
+        for directory in &directories {
+            let (mut log, _) = CommitLog::open(journal.directory(directory), options()).unwrap();
+            crate::testing::append(&mut log, 1);
+            journal.add(directory, &log.prepare_sync().unwrap().unwrap()).unwrap().run().unwrap();
+        }
+        volume.fail_operation(10 * seed, ErrorKind::Other);
+        journal.settle().unwrap();
+        volume.crash();
+        assert!(volume.directory(JOURNAL_DIRECTORY).list().unwrap().is_empty());
+        for directory in &directories {
+            assert_eq!(CommitLog::open(volume.directory(directory), options()).unwrap().0.log_end(), Offset::new(1));
+        }
+    }
 }

@@ -55,8 +55,16 @@ impl DurableParents {
 struct SharedSyncs {
     begun_count: AtomicU64,
     failure_count: AtomicU64,
-    /// The number of the last sync that has succeeded. Locked during a sync.
-    succeeded: Mutex<u64>,
+    /// Locked during a sync.
+    outcomes: Mutex<Outcomes>,
+}
+
+#[derive(Debug, Default)]
+struct Outcomes {
+    /// The number of the last sync that has succeeded.
+    succeeded: u64,
+    /// Why the last one failed. A full disk must reach each caller as such.
+    failure: Option<io::ErrorKind>,
 }
 
 /// What one change of a directory needs.
@@ -70,16 +78,19 @@ struct Due {
 
 impl SharedSyncs {
     fn run(&self, due: Due, directory: &Path) -> io::Result<()> {
-        let mut succeeded = self.succeeded.lock();
-        if self.failure_count.load(Ordering::SeqCst) > due.failure_count {
-            return Err(io::Error::other("a sync of the directory above has failed"));
+        let mut outcomes = self.outcomes.lock();
+        if let Some(kind) = outcomes.failure.filter(|_| self.failure_count.load(Ordering::SeqCst) > due.failure_count) {
+            return Err(io::Error::new(kind, "a sync of the directory above has failed"));
         }
-        if *succeeded <= due.after {
+        if outcomes.succeeded <= due.after {
             let number = self.begun_count.fetch_add(1, Ordering::SeqCst) + 1;
             // Without a file descriptor nothing was tried, and each caller has to learn of that shortage itself.
-            let directory = File::open(directory)?;
-            directory.sync_all().inspect_err(|_| _ = self.failure_count.fetch_add(1, Ordering::SeqCst))?;
-            *succeeded = number;
+            if let Err(error) = File::open(directory)?.sync_all() {
+                outcomes.failure = Some(error.kind());
+                self.failure_count.fetch_add(1, Ordering::SeqCst);
+                return Err(error);
+            }
+            outcomes.succeeded = number;
         }
         Ok(())
     }
@@ -121,8 +132,8 @@ mod tests {
         let early = Due { after: 0, failure_count: 0 };
         assert!(syncs.run(early, &directory.path().join("missing")).is_err());
         assert_eq!(syncs.failure_count.load(Ordering::SeqCst), 0, "no sync was tried");
-        assert!(syncs.run(early, Path::new("/proc")).is_err());
-        assert!(syncs.run(early, directory.path()).is_err());
+        let failure = syncs.run(early, Path::new("/proc")).unwrap_err();
+        assert_eq!(syncs.run(early, directory.path()).unwrap_err().kind(), failure.kind());
         syncs.run(Due { after: 2, failure_count: 1 }, directory.path()).unwrap();
     }
 }

@@ -42,6 +42,9 @@ pub struct VersusArguments {
     /// repeated, for its different flags.
     #[arg(long, value_name = "HOST:PORT", requires = "liftbridge_kafka")]
     least: Vec<String>,
+    /// The same with `--disk none`. It shows what the client allows.
+    #[arg(long, value_name = "HOST:PORT", requires = "liftbridge_kafka")]
+    least_without_disk: Option<String>,
     /// The replicas of each partition. With more than one, the servers are clusters, and only franz-go drives them.
     #[arg(long, default_value_t = 1, requires = "liftbridge_kafka")]
     replicas: u16,
@@ -136,7 +139,9 @@ impl VersusArguments {
                 names
             };
             let ours = add(Server::Liftbridge { runtime: runtime.clone(), client: client.clone() }, address);
-            let least = Vec::from_iter(self.least.iter().map(|address| add(Server::Least, address).publishing));
+            let least = self.least.iter().map(|address| (true, address));
+            let least = least.chain(self.least_without_disk.iter().map(|address| (false, address)));
+            let least = Vec::from_iter(least.map(|(syncs, address)| add(Server::Least { syncs }, address).publishing));
             let Some(address) = &self.kafka else { continue };
             let (kafka, flushed) = (add(Server::Kafka, address), add(Server::FlushedKafka, address));
             let pair = |ours: Option<&String>, theirs: Option<&String>| {

@@ -55,7 +55,7 @@ pub(super) enum Server {
     /// With `flush.messages=1`.
     FlushedKafka,
     /// See [`least_server`](crate::least_server).
-    Least,
+    Least { syncs: bool },
 }
 
 /// The Go program. It is deleted with this value.
@@ -123,7 +123,7 @@ impl Franz {
         let server = match self.server {
             Server::Liftbridge { .. } => "Liftbridge",
             Server::Kafka | Server::FlushedKafka => "Kafka",
-            Server::Least => &format!("least server at {}", self.address),
+            Server::Least { .. } => &format!("least server at {}", self.address),
         };
         format!("{server}, franz-go {work} {}", self.shape.name)
     }
@@ -136,7 +136,7 @@ impl Contender for Franz {
     }
 
     fn reading(&self) -> Option<String> {
-        (self.shape.rate.is_none() && !matches!(self.server, Server::Least)).then(|| self.name("reads"))
+        (self.shape.rate.is_none() && !matches!(self.server, Server::Least { .. })).then(|| self.name("reads"))
     }
 
     fn load(&self) -> &Load {
@@ -153,7 +153,8 @@ impl Contender for Franz {
         let is_synced = match &self.server {
             Server::Liftbridge { runtime, client } => runtime.block_on(syncs_before_commit(client, stream))?,
             Server::Kafka => false,
-            Server::FlushedKafka | Server::Least => true,
+            Server::FlushedKafka => true,
+            Server::Least { syncs } => *syncs,
         };
         Ok(Offer::Ready(if is_synced { Durability::Synced } else { Durability::Written }))
     }

@@ -38,8 +38,8 @@ pub struct VersusArguments {
     /// processor time of these clients includes the start of Java.
     #[arg(long, value_name = "DIR", group = "kafka_clients")]
     kafka_home: Option<PathBuf>,
-    /// The program `least-server`, which only syncs what it gets. It shows what the machine allows in each shape. Can be
-    /// repeated, for its different flags.
+    /// The program `least-server`, which only syncs what it gets. It shows what the machine allows in each shape.
+    /// Can be repeated, for its different flags.
     #[arg(long, value_name = "HOST:PORT", requires = "liftbridge_kafka")]
     least: Vec<String>,
     /// The same with `--disk none`. It shows what the client allows.

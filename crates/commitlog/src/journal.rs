@@ -41,8 +41,9 @@ use crate::storage::{Storage, Volume};
 
 /// The most bytes of one round. Beyond them, logs sync their own files.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// For fewer files, settling does not start another thread.
-const FILES_OF_A_THREAD_MIN: usize = 16;
+
+/// Runs `work` on the calling thread, and on as many others as suit this number of files. Returns when all have ended.
+pub type SideBySide = fn(file_count: usize, work: &(dyn Fn() + Sync));
 
 /// The sizes of a [`Journal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +55,6 @@ pub struct JournalOptions {
     /// The size at which the journal is due to be settled. At three times this size it takes no more entries. Default
     /// and maximum: 64 MiB.
     pub settle_bytes: u64,
-    /// How many files are synced at a time when the journal is settled. With more than one, settling starts threads.
-    /// One thread cannot keep up with thousands of logs. Default: 1.
-    pub settle_threads: usize,
 }
 
 impl JournalOptions {
@@ -65,11 +63,11 @@ impl JournalOptions {
 
 impl Default for JournalOptions {
     fn default() -> Self {
-        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX, settle_threads: 1 }
+        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX }
     }
 }
 
-/// The journal of a volume. Any thread may call it. It keeps no thread, and has no file until it gets an entry.
+/// The journal of a volume. Any thread may call it. It starts no thread, and has no file until it gets an entry.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -103,6 +101,7 @@ impl Default for JournalOptions {
 pub struct Journal {
     volume: Arc<dyn Volume>,
     options: JournalOptions,
+    side_by_side: SideBySide,
     /// Locked while the journal is being settled.
     sealed: Mutex<SealedFiles>,
     /// Locked while a round is written. Lock `sealed` before it, and `state` after it.
@@ -172,6 +171,19 @@ impl Journal {
     /// # Errors
     /// When the journal itself cannot be read, or a newer version wrote it.
     pub fn open(volume: Arc<dyn Volume>, options: JournalOptions) -> Result<Arc<Self>, LogError> {
+        Self::open_with_threads(volume, options, |_, work| work())
+    }
+
+    /// Like [`Journal::open`], but settling syncs several files at a time. One thread cannot keep up with thousands of
+    /// logs.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_with_threads(
+        volume: Arc<dyn Volume>,
+        options: JournalOptions,
+        side_by_side: SideBySide,
+    ) -> Result<Arc<Self>, LogError> {
         let storage = volume.directory(JOURNAL_DIRECTORY);
         // An earlier process may have removed files without a sync. A crash must not bring their entries back.
         storage.sync_directory().map_err(|error| LogError::new("sync", JOURNAL_DIRECTORY, error))?;
@@ -186,6 +198,7 @@ impl Journal {
         let journal = Arc::new(Self {
             volume,
             options: JournalOptions { settle_bytes, ..options },
+            side_by_side,
             sealed: Mutex::new(SealedFiles::new(sealed)),
             writer: Mutex::new(RoundWriter::new(storage, next)),
             state: Mutex::new(state),
@@ -305,23 +318,15 @@ impl Journal {
     /// Syncs the files that have entries.
     fn sync_covered(&self, sealed_end: u64) {
         let unsynced = self.state.lock().covered.unsynced();
-        let thread_count = self.options.settle_threads.min(unsynced.len().div_ceil(FILES_OF_A_THREAD_MIN));
-        let unsynced = Mutex::new(unsynced.into_iter());
+        let (file_count, unsynced) = (unsynced.len(), Mutex::new(unsynced.into_iter()));
         let next = || unsynced.lock().next();
-        let sync_all = || {
+        (self.side_by_side)(file_count, &|| {
             while let Some((path, sync)) = next() {
                 match sync.run() {
                     Ok(()) => self.state.lock().covered.note_need(&path, Need::Nothing, sealed_end),
                     Err(_) => self.state.lock().covered.note_failed_sync(&path),
                 }
             }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..thread_count {
-                // If the system refuses a thread, the others do its work.
-                drop(std::thread::Builder::new().name("settler".to_owned()).spawn_scoped(scope, sync_all));
-            }
-            sync_all();
         });
     }
 

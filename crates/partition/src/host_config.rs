@@ -8,11 +8,7 @@ use liftbridge_commitlog::{JournalOptions, KeyRing, LogOptions, Volume};
 use crate::archive_reads::ArchiveReads;
 use crate::links::{NoLinks, PartitionLinks};
 use crate::producers::ProducerLimits;
-use crate::threads::has_threads;
 use crate::traffic::StreamMetrics;
-
-/// With one thread, the journal of 1,000 busy partitions is full before it is settled.
-const SETTLE_THREADS: usize = 8;
 
 /// The parameters that all partitions of a server share.
 #[derive(Clone, Debug)]
@@ -105,21 +101,9 @@ pub struct SyncRules {
     pub journal: JournalOptions,
 }
 
-impl SyncRules {
-    /// The options with which a server opens its journal. It settles on one thread if others are forbidden.
-    pub fn journal_options(&self) -> JournalOptions {
-        let mut options = self.journal;
-        if !has_threads() {
-            options.settle_threads = 1;
-        }
-        options
-    }
-}
-
 impl Default for SyncRules {
     fn default() -> Self {
-        let mut journal = JournalOptions::default();
-        journal.settle_threads = SETTLE_THREADS;
+        let journal = JournalOptions::default();
         Self { beside_bytes_min: journal.entry_bytes_max, journal_waiting_min: 8, journal }
     }
 }

@@ -72,7 +72,7 @@ pub use requests::{
     StopPosition,
 };
 pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
-pub use threads::{forbid_threads, has_threads, spawn_blocking};
+pub use threads::{forbid_threads, has_threads, settle_side_by_side, spawn_blocking};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use transactions::{JoinTicket, Joins, Marker, Outcome, Producer, Serial};
 pub use turn::PeerEvent;

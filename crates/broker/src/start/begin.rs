@@ -25,7 +25,9 @@ use liftbridge_metadata_raft::{
     Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
     Part, Ports, Presence, Recovery, Standing, Stream, note_joined,
 };
-use liftbridge_partition::{Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, spawn_blocking};
+use liftbridge_partition::{
+    Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, settle_side_by_side, spawn_blocking,
+};
 use liftbridge_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -311,7 +313,7 @@ fn open_metadata(
     if let Some(warning) = missing.warning() {
         tracing::warn!("{warning}");
     }
-    let journal = Journal::open(Arc::clone(&config.volume), config.syncs.journal_options())
+    let journal = Journal::open_with_threads(Arc::clone(&config.volume), config.syncs.journal, settle_side_by_side)
         .map_err(|error| StartError::Storage { reason: error.to_string() })?;
     if let Err(error) = directories::remove_leftovers(volume) {
         tracing::warn!(%error, "could not remove files left by interrupted deletions; the next start tries again");

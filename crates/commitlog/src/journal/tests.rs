@@ -331,8 +331,7 @@ fn a_journal_that_cannot_be_written_has_logs_sync_themselves_until_it_is_settled
 #[test]
 fn a_large_sync_and_a_full_journal_take_no_entry() {
     let volume = Arc::new(FaultyVolume::new(1));
-    let journal =
-        Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150, settle_threads: 1 }).unwrap();
+    let journal = Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150 }).unwrap();
     let (mut log, _) = CommitLog::open(journal.directory("a"), options()).unwrap();
     let mut is_taken = |batch_count| {
         (0..batch_count).for_each(|_| crate::testing::append(&mut log, 1));
@@ -422,8 +421,8 @@ fn small_rounds_overwrite_zeros_so_that_their_file_does_not_grow() {
 fn several_threads_settle_every_file_although_one_sync_fails() {
     for seed in 0..8 {
         let (volume, directories) = (FaultyVolume::new(seed), Vec::from_iter((0..100).map(|n| format!("logs/{n}"))));
-        let sizes = JournalOptions { settle_threads: 4, ..JournalOptions::default() };
-        let journal = Journal::open(Arc::new(volume.clone()), sizes).unwrap();
+        let four: SideBySide = |_, work| std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(work))));
+        let journal = Journal::open_with_threads(Arc::new(volume.clone()), JournalOptions::default(), four).unwrap();
         for directory in &directories {
             let (mut log, _) = CommitLog::open(journal.directory(directory), options()).unwrap();
             crate::testing::append(&mut log, 1);

@@ -10,7 +10,7 @@ use liftbridge_client::{
 };
 use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::server::{Options, Server, within};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -284,6 +284,28 @@ async fn an_id_that_one_server_has_given_is_at_once_known_on_the_others() {
             assert_eq!(client.schema(&SchemaName::Latest(name.clone())).await.unwrap().id, id);
         }
     }
+}
+
+/// Other servers may have a new leader by then, and more schemas.
+#[tokio::test]
+async fn a_leader_that_hears_from_no_controller_calls_no_schema_missing() {
+    let mut cluster = Cluster::start(3, &Options::default()).await;
+    let first = cluster.members[0].id.clone();
+    let schema = NewSchema::new("orders-value", SchemaDefinition::new(SchemaType::Avro, ORDER));
+    client_of(cluster.members[0].running()).await.register_schema(schema).await.unwrap();
+    let leader = cluster.until("a leader", &first, "__schemas", |it| it.isr.len() == 3).await.leader;
+    assert_eq!(cluster.member(&leader).running().http_get("/schemas/ids/2").await.0, 404);
+    for other in cluster.members.iter_mut().filter(|it| it.id != leader) {
+        other.kill().await;
+    }
+    let server = cluster.member(&leader).running();
+    within("the end of the lease", async {
+        while server.http_get("/schemas/ids/2").await.0 != 503 {
+            next_check().await;
+        }
+    })
+    .await;
+    assert_eq!(server.http_get("/schemas/ids/1").await.0, 200);
 }
 
 #[tokio::test]

@@ -107,9 +107,14 @@ impl ReadCalls<'_> {
         is_known().then_some(()).ok_or_else(unknown)?;
         let reader = subscription.reader();
         let seen = reader.partition().published_state().seen();
-        if stream.as_str() == liftbridge_types::internal_streams::SCHEMAS.name && seen.high_watermark < seen.led_from {
-            // Its readers take what they do not find for absent.
-            return Err(FetchError::unavailable(&"its new leader does not know yet what is committed"));
+        // Its readers take what they do not find for absent.
+        if stream.as_str() == liftbridge_types::internal_streams::SCHEMAS.name {
+            if seen.high_watermark < seen.led_from {
+                return Err(FetchError::unavailable(&"its new leader does not know yet what is committed"));
+            }
+            if reader.partition().is_lapsed() {
+                return Err(FetchError::unavailable(&"its leader hears from no controller, and may be replaced"));
+            }
         }
         reader.serve_one_request(ReadClient::Unnamed);
         let start = reader.next_offset().unwrap_or_default();

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 	"time"
 
 	lift "github.com/liftbridge-io/go-liftbridge/v2"
@@ -58,7 +59,13 @@ func subscribe(client lift.Client, stream, what string, handler lift.Handler) er
 		if err != nil {
 			return err
 		}
-		return consumer.Subscribe(ctx, []string{stream}, handler)
+		// The client notes a subscription only after its messages begin to come. It never commits those that it has
+		// handled before that.
+		pause := sync.OnceFunc(func() { time.Sleep(time.Second / 2) })
+		return consumer.Subscribe(ctx, []string{stream}, func(message *lift.Message, err error) {
+			pause()
+			handler(message, err)
+		})
 	}
 	return fmt.Errorf("cannot read %q", what)
 }

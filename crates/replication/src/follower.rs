@@ -309,6 +309,12 @@ impl Follower {
         }
     }
 
+    /// Whether its log is empty and begins after offset 0. No batch will tell it of the producers before that.
+    pub fn begins_anew(&self) -> bool {
+        let tail = self.history.tail();
+        tail.epoch.is_none() && tail.end > Offset::ZERO
+    }
+
     fn on_append(
         &mut self,
         previous: LogTail,

@@ -67,6 +67,11 @@ impl Following<'_> {
             match event {
                 // Like a lost message, this one is sent again.
                 PeerEvent::Message { message, .. } if self.lacks_archive_pointer(&message) => {}
+                // The leader learns that this log is empty, and sends the message again with the producers.
+                PeerEvent::Message { message, .. } if self.lacks_producers(&message) => {
+                    self.follower.step(FollowerEvent::Linked, &mut effects);
+                    self.carry_out(&mut effects, None)?;
+                }
                 PeerEvent::Message { from, message } => {
                     self.take_producers(&message).map_err(failed)?;
                     self.follower.step(FollowerEvent::Received { from: &from, message: &message }, &mut effects);

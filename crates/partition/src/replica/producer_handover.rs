@@ -58,6 +58,15 @@ impl Leading<'_> {
 }
 
 impl Following<'_> {
+    /// Whether the message would continue this empty log without the state. That happens if a trim has emptied the log
+    /// after the leader sent it. A leader from before the level of producers has no state to send.
+    pub(super) fn lacks_producers(&self, message: &Message) -> bool {
+        let Body::Append { previous, producers: None, .. } = &message.body else { return false };
+        previous.end == self.open.log.log_end()
+            && self.follower.begins_anew()
+            && self.open.context.server.agreed_producers.read().compares_ids
+    }
+
     /// Takes the state in a message of the leader, if this log is empty and ends where the state does.
     pub(super) fn take_producers(&mut self, message: &Message) -> Result<(), AppendError> {
         let open = &mut *self.open;

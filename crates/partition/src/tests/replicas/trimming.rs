@@ -92,6 +92,30 @@ async fn an_emptied_replica_gets_the_state_of_producers_also_if_an_older_positio
 }
 
 #[tokio::test]
+async fn an_emptied_replica_takes_no_append_that_the_leader_has_sent_without_the_state_of_producers() {
+    let mut replicas = replicas(3).await;
+    replicas.partition(2).context.server.agreed_producers.write().compares_ids = true;
+    publish(&replicas, 0, &["a"]).await;
+    drop(replicas.partition(0).post_publish("b", AckPolicy::All, -1));
+    replicas.lose_messages().await;
+    drop(replicas.partition(0).post_publish("c", AckPolicy::All, -1));
+    replicas.partition(0).settle().await;
+    let early = replicas.under_way_to(2).pop().unwrap().message;
+    replicas.cut_off(2, true).await;
+    replicas.agree(|agreed| agreed.in_sync = vec![broker(0), broker(1)], &[0, 1]).await;
+    replicas.advance(Duration::from_secs(3)).await;
+    replicas.agree(|agreed| agreed.trimmed_to = Offset::new(2), &[0, 1, 2]).await;
+
+    assert!(matches!(early.body, Body::Append { previous, producers: None, .. } if previous.end == Offset::new(2)));
+    replicas.partition(2).hear(PeerEvent::Message { from: broker(0), message: early });
+    replicas.settle().await;
+    assert_eq!(replicas.ends(2), (2, 2));
+    replicas.cut_off(2, false).await;
+    replicas.advance(Duration::from_secs(3)).await;
+    assert_eq!(replicas.ends(2), (3, 3));
+}
+
+#[tokio::test]
 async fn a_replica_that_was_cut_off_passes_archived_records_only_when_it_knows_of_them() {
     let mut replicas = replicas(3).await;
     publish(&replicas, 0, &["a", "b"]).await;

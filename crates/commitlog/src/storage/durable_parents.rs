@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
+use std::panic::RefUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +14,9 @@ use parking_lot::Mutex;
 /// otherwise sync all of them again.
 #[derive(Debug, Default)]
 pub(super) struct DurableParents(Mutex<HashMap<PathBuf, Arc<SharedSyncs>>>);
+
+// `DiskVolume` was released as unwind safe. A panic under one of these locks marks no directory as synced.
+impl RefUnwindSafe for DurableParents {}
 
 impl DurableParents {
     /// Creates `directory` and its parents if necessary, and makes them durable.

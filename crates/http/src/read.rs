@@ -1,5 +1,6 @@
 //! `GET /v1/streams/{stream}/messages`: one URL, read as JSON, as NDJSON, as Server-Sent Events or by WebSocket.
 
+mod backward;
 mod events;
 mod item;
 mod page;
@@ -21,6 +22,7 @@ use super::parameters::Known;
 pub(super) use request::ReadRequest;
 use request::Way;
 
+pub(super) use backward::{BackwardReader, Taken};
 pub(super) use item::Item;
 pub(super) use position::Position;
 pub(super) use reader::Reader;

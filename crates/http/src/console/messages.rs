@@ -12,19 +12,21 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt as _, stream};
 use liftbridge_broker::{Decoding, Record, record_bytes};
 use liftbridge_schemas::Decoded;
-use liftbridge_types::{SchemaName, TimeText};
+use liftbridge_types::{SchemaName, TimeText, Timestamp};
 use memchr::memmem;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use crate::parameters::header_text;
-use crate::read::{Item, Position, ReadRequest, Reader};
+use crate::read::{BackwardReader, Item, Position, ReadRequest, Reader, Taken};
 use crate::refusal::{Code, Refusal};
 
 /// A page is full at this many messages, or bytes.
 const PAGE_MESSAGES_MAX: usize = 100;
 const PAGE_BYTES_TARGET: usize = 512 * 1024;
+/// The same for the pages that go back from the end.
+const NEWEST_MESSAGES_MAX: usize = 50;
 /// A search stops after reading this many bytes, or after this time. The page can go on from there.
 const SEARCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
@@ -81,34 +83,68 @@ impl Filter {
     }
 }
 
-async fn open(call: &Call<'_>, from: &str) -> Result<Reader, Refusal> {
-    Reader::open(&call.console.api, &ReadRequest::new(call.head, call.text("stream"), call.number("partition")?, from)?)
-        .await
+fn request(call: &Call<'_>, from: &str) -> Result<ReadRequest, Refusal> {
+    ReadRequest::new(call.head, call.text("stream"), call.number("partition")?, from)
 }
 
-/// The next messages that pass the filter, and the offsets that were searched. `from=end` shows the newest ones.
-pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
-    let (from, filter) = (call.text("from"), Filter::of(call));
-    let mut reader = open(call, if from == "end" { "new" } else { from }).await?;
-    if from == "end" {
-        reader.step_back(PAGE_MESSAGES_MAX as u64 / 2);
+async fn open(call: &Call<'_>, from: &str) -> Result<Reader, Refusal> {
+    Reader::open(&call.console.api, &request(call, from)?).await
+}
+
+/// The messages that a search has found so far.
+struct Page {
+    filter: Filter,
+    messages: Vec<Found>,
+    bytes: usize,
+    deadline: Instant,
+}
+
+struct Found {
+    time: Timestamp,
+    view: Value,
+}
+
+impl Page {
+    fn new(call: &Call<'_>) -> Self {
+        Self { filter: Filter::of(call), messages: Vec::new(), bytes: 0, deadline: Instant::now() + SEARCH_TIME_MAX }
     }
+
+    fn has_room(&self, messages_max: usize) -> bool {
+        self.messages.len() < messages_max && self.bytes < PAGE_BYTES_TARGET
+    }
+
+    /// Adds the message if it passes the filter.
+    fn offer(&mut self, partition: u32, record: &Record, decoding: Option<&Decoding>) {
+        if let Some(view) = self.filter.view(partition, record, decoding) {
+            let decoded_bytes = view["decoded"]["base64"].as_str().map_or(0, str::len);
+            self.bytes += record_bytes(record).min(VALUE_BYTES_MAX * 3) + decoded_bytes;
+            self.messages.push(Found { time: record.time, view });
+        }
+    }
+
+    fn into_views(self) -> Vec<Value> {
+        self.messages.into_iter().map(|found| found.view).collect()
+    }
+}
+
+/// The next messages that pass the filter, and the offsets that were searched. `from=end` searches backward.
+pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
+    if call.text("from") == "end" {
+        return search_backward(call).await;
+    }
+    let mut reader = open(call, call.text("from")).await?;
     reader.stop_at_present_end();
-    let (start, deadline) = (reader.position().clone(), Instant::now() + SEARCH_TIME_MAX);
-    let (mut found, mut found_bytes, mut read_bytes, mut is_at_end) = (Vec::new(), 0, 0, false);
-    while found.len() < PAGE_MESSAGES_MAX && found_bytes < PAGE_BYTES_TARGET && read_bytes < SEARCH_BYTES_MAX {
+    let (start, mut page) = (reader.position().clone(), Page::new(call));
+    let (mut read_bytes, mut is_at_end) = (0, false);
+    while page.has_room(PAGE_MESSAGES_MAX) && read_bytes < SEARCH_BYTES_MAX {
         match reader.take_item() {
             Some((partition, Item::Message(record))) => {
                 read_bytes += record_bytes(&record);
-                if let Some(view) = filter.view(partition, &record, reader.decoding()) {
-                    let decoded_bytes = view["decoded"]["base64"].as_str().map_or(0, str::len);
-                    found_bytes += record_bytes(&record).min(VALUE_BYTES_MAX * 3) + decoded_bytes;
-                    found.push((record.time, view));
-                }
+                page.offer(partition, &record, reader.decoding());
             }
             Some((_, Item::Gap(_))) => {}
-            None if Instant::now() >= deadline => break,
-            None => match timeout_at(deadline, reader.fill()).await.unwrap_or(Ok(true))? {
+            None if Instant::now() >= page.deadline => break,
+            None => match timeout_at(page.deadline, reader.fill()).await.unwrap_or(Ok(true))? {
                 true => {}
                 false => {
                     is_at_end = reader.trouble().is_none();
@@ -117,16 +153,52 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
             },
         }
     }
-    found.sort_by_key(|(time, _)| *time);
-    let ranges = (start.first_partition..).zip(start.offsets.iter().zip(&reader.position().offsets));
-    let searched = ranges.filter(|(_, (from, to))| from < to);
-    let searched = searched.map(
-        |(partition, (from, to))| json!({ "partition": partition, "from": from.to_string(), "to": to.to_string() }),
-    );
+    page.messages.sort_by_key(|found| found.time);
     Ok(json!({
-        "messages": Vec::from_iter(found.into_iter().map(|(_, view)| view)), "searched": Vec::from_iter(searched),
+        "messages": page.into_views(), "searched": ranges(&start, reader.position()),
         "next": text_of(reader.position()), "at_end": is_at_end, "trouble": reader.trouble().map(|it| &it.error),
     }))
+}
+
+/// The newest messages of all partitions together, the newest first. `before` takes the `next` of the last page.
+async fn search_backward(call: &Call<'_>) -> Result<Value, Refusal> {
+    let before = call.text("before");
+    if !before.is_empty() && Position::parse(before).is_none() {
+        return Err(Refusal::bad_parameter("`before` must be the `next` of an earlier page"));
+    }
+    let request = request(call, if before.is_empty() { "new" } else { before })?;
+    let mut reader = BackwardReader::open(&call.console.api, &request).await?;
+    let (mut page, mut is_at_start) = (Page::new(call), false);
+    while reader.read_bytes() < SEARCH_BYTES_MAX && Instant::now() < page.deadline {
+        let Ok(next) = timeout_at(page.deadline, reader.next()).await else { break };
+        let Some(Taken { partition, record, decoding }) = next? else {
+            is_at_start = true;
+            break;
+        };
+        page.offer(partition, &record, decoding);
+        if !page.has_room(NEWEST_MESSAGES_MAX) {
+            is_at_start = reader.position().offsets.iter().all(|offset| offset.get() == 0);
+            break;
+        }
+    }
+    let mut troubles = reader.troubles();
+    let trouble = troubles.next().map(|first| match troubles.len() {
+        0 => format!("Messages may be missing, because {}.", first.error),
+        others => format!("Messages of {} partitions may be missing. For one, {}.", others + 1, first.error),
+    });
+    Ok(json!({
+        "messages": page.into_views(), "searched": ranges(&reader.position(), &reader.end()),
+        "next": text_of(&reader.position()), "at_end": is_at_start, "trouble": trouble,
+    }))
+}
+
+/// The offsets between two positions, for each partition that has some.
+fn ranges(start: &Position, end: &Position) -> Vec<Value> {
+    let ranges = (start.first_partition..).zip(start.offsets.iter().zip(&end.offsets));
+    let ranges = ranges.filter(|(_, (from, to))| from < to).map(
+        |(partition, (from, to))| json!({ "partition": partition, "from": from.to_string(), "to": to.to_string() }),
+    );
+    ranges.collect()
 }
 
 /// New messages as Server-Sent Events. The id of an event is the position after it, so the page resumes without a gap.

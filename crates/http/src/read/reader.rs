@@ -17,14 +17,12 @@ use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep};
 
 use super::item::{Gap, GapReason, Item, ItemWriter};
-use super::position::{PARTITIONS_MAX, Position};
+use super::position::Position;
 use super::request::{ReadRequest, Start};
-use super::source::{PATIENCE, RETRY_PAUSE, Source, at};
+use super::source::{Admitted, LOOKUPS_AT_ONCE, PATIENCE, RETRY_PAUSE, Source, at};
 use crate::context::Api;
 use crate::refusal::{Code, Refusal};
 
-/// How many partitions are asked for their start at the same time.
-const LOOKUPS_AT_ONCE: usize = 16;
 /// How many bytes of messages a reader keeps while too many others hold a whole read.
 const MODEST_BYTES: usize = 16 * 1024;
 
@@ -66,27 +64,10 @@ pub(crate) struct Reader {
 impl Reader {
     /// Finds the start in each partition.
     pub(crate) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
-        let caller = api.caller(&request.asker).await?;
-        let stream = caller.outline(Action::Subscribe, &request.stream).await?;
-        let slot = caller.gate.open_subscription()?;
-        caller.wait_for_turn(Limit::Fetch).await?;
-        let refused = caller.gate.until_refused(&Need::on(Action::Subscribe, &request.stream)).fuse();
-        let (count, created_at) = (stream.partition_count, stream.created_at);
-        let partitions = match (request.partition, &request.start) {
-            (Some(partition), _) if partition >= count => return Err(Refusal::no_partition(partition, count)),
-            (Some(partition), _) => partition..partition + 1,
-            (None, Start::At(StartPosition::Offset(_))) if count > 1 => {
-                return Err(Refusal::bad_parameter("an offset in `from` needs `partition`"));
-            }
-            (None, _) if count > PARTITIONS_MAX => {
-                return Err(Refusal::bad_parameter(format!(
-                    "the stream has more than {PARTITIONS_MAX} partitions: name one with `partition`"
-                )));
-            }
-            (None, _) => 0..count,
-        };
-        let writer = ItemWriter::new(&stream.subject, partitions.clone(), request.values);
-        let source = Arc::new(Source { caller, stream, isolation: request.isolation });
+        let Admitted { source, partitions, slot } = Source::open(api, request).await?;
+        let refused = source.caller.gate.until_refused(&Need::on(Action::Subscribe, &request.stream)).fuse();
+        let created_at = source.stream.created_at;
+        let writer = ItemWriter::new(&source.stream.subject, partitions.clone(), request.values);
         let deadline = Instant::now() + PATIENCE;
         let starts =
             stream::iter(partitions.clone()).map(|partition| start_of(&source, partition, &request.start, deadline));
@@ -169,12 +150,6 @@ impl Reader {
             (self.at_hand, self.whole_read) = (VecDeque::new(), None);
         }
         Some((index, item))
-    }
-
-    /// Begins earlier, so that about `count` messages of all partitions together come before the start.
-    pub(crate) fn step_back(&mut self, count: u64) {
-        let each = (count / self.position.offsets.len().max(1) as u64).max(1);
-        self.position.offsets.iter_mut().for_each(|offset| *offset = Offset::new(offset.get().saturating_sub(each)));
     }
 
     /// Reads until an item is at hand. `false` if all partitions are read to their end, or cannot be read.

@@ -1,15 +1,22 @@
 //! The partitions of one stream, as one client may read them, wherever their leaders are.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, StartPosition, StreamOutline};
+use liftbridge_gate::Slot;
 use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
-use crate::context::Caller;
+use super::position::PARTITIONS_MAX;
+use super::request::{ReadRequest, Start};
+use crate::context::{Api, Caller};
 use crate::refusal::{Code, Refusal};
 
+/// How many partitions are asked for their start at the same time.
+pub(super) const LOOKUPS_AT_ONCE: usize = 16;
 /// How long a read waits for a partition that cannot be read, for example during an election.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// How long after a failure a partition is tried again.
@@ -28,7 +35,38 @@ pub(super) struct Source {
     pub(super) isolation: Isolation,
 }
 
+/// A read that may begin.
+pub(super) struct Admitted {
+    pub(super) source: Arc<Source>,
+    pub(super) partitions: Range<u32>,
+    /// Its place among the subscriptions of its user.
+    pub(super) slot: Option<Slot>,
+}
+
 impl Source {
+    /// Checks the client's rights and limits, and chooses the partitions.
+    pub(super) async fn open(api: &Api, request: &ReadRequest) -> Result<Admitted, Refusal> {
+        let caller = api.caller(&request.asker).await?;
+        let stream = caller.outline(Action::Subscribe, &request.stream).await?;
+        let slot = caller.gate.open_subscription()?;
+        caller.wait_for_turn(Limit::Fetch).await?;
+        let count = stream.partition_count;
+        let partitions = match (request.partition, &request.start) {
+            (Some(partition), _) if partition >= count => return Err(Refusal::no_partition(partition, count)),
+            (Some(partition), _) => partition..partition + 1,
+            (None, Start::At(StartPosition::Offset(_))) if count > 1 => {
+                return Err(Refusal::bad_parameter("an offset in `from` needs `partition`"));
+            }
+            (None, _) if count > PARTITIONS_MAX => {
+                return Err(Refusal::bad_parameter(format!(
+                    "the stream has more than {PARTITIONS_MAX} partitions: name one with `partition`"
+                )));
+            }
+            (None, _) => 0..count,
+        };
+        Ok(Admitted { source: Arc::new(Self { caller, stream, isolation: request.isolation }), partitions, slot })
+    }
+
     pub(super) async fn fetch(
         &self,
         partition: u32,

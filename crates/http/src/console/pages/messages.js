@@ -1,7 +1,7 @@
 // The messages of a stream: a search, and the live view.
 
 import { call, get, url } from "./api.js";
-import { button, choice, element, field, fill, form, status, submit, table, tableRow } from "./dom.js";
+import { button, choice, element, field, fill, form, row, status, submit, table, tableRow } from "./dom.js";
 import { openMessage } from "./message.js";
 import { count, firstLine } from "./text.js";
 
@@ -99,35 +99,42 @@ class MessageView {
     fill(this.state, text).className = tone;
   }
 
-  async search(filter, from) {
+  /** `passed` has the `next` of each page before this one, so that the user can go back. */
+  async search(filter, start, passed = []) {
     const signal = this.stop("Searching…");
-    const found = await get("messages", { ...filter, from }).catch((error) => error);
+    const isBackward = start === "end";
+    const place = isBackward ? { from: start, before: passed.at(-1) } : { from: passed.at(-1) ?? start };
+    const found = await get("messages", { ...filter, ...place }).catch((error) => error);
     if (signal.aborted) return;
     if (found instanceof Error) {
       fill(this.results);
       return this.#say(found.message, "bad");
     }
-    const rows = from === "end" ? found.messages.reverse() : found.messages;
+    const rows = found.messages;
     fill(this.results, rows.length > 0 && table("Messages", this.columns, rows));
     const ranges = found.searched.map((it) => `partition ${it.partition} from ${it.from} to ${BigInt(it.to) - 1n}`);
     const searched = ranges.length
       ? `Searched ${ranges.slice(0, RANGES_SHOWN).join(", ")}`
       : "There was nothing to search";
-    const hasOlder = from === "end" && found.searched.some((it) => it.from !== "0");
-    const rest = hasOlder ? "Older messages were not searched." : found.at_end ? "" : "The stream has more.";
+    const rest = found.at_end ? "" : isBackward ? "Older messages were not searched." : "The stream has more.";
     const end = found.trouble ?? rest;
     this.#say(`${count(rows.length)} found. ${searched}. ${end}`, found.trouble ? "warn" : "quiet");
     const others = ranges.slice(RANGES_SHOWN);
-    const searchOn = async () => {
-      await this.search(filter, hasOlder ? "earliest" : found.next);
-      this.more.querySelector("button")?.focus();
-    };
+    const turn = (name, pages) =>
+      button(name, async () => {
+        await this.search(filter, start, pages);
+        const buttons = [...this.more.querySelectorAll("button")];
+        (buttons.find((it) => it.textContent === name) ?? buttons[0])?.focus();
+      });
+    const turns = [
+      passed.length > 0 && turn(isBackward ? "Newer messages" : "Go back", passed.slice(0, -1)),
+      !found.at_end && turn(isBackward ? "Older messages" : "Search on", [...passed, found.next]),
+    ].filter(Boolean);
     fill(
       this.more,
       others.length > 0 &&
         element("details", {}, element("summary", {}, `and ${others.length} more`), others.join(", ")),
-      (hasOlder || !found.at_end) &&
-        element("p", {}, button(hasOlder ? "Search from the start" : "Search on", searchOn)),
+      turns.length > 0 && row(turns),
     );
   }
 

@@ -287,6 +287,18 @@ def test_a_long_search_goes_on_where_it_has_stopped(page, server):
     expect(page.get_by_text("1 found. Searched partition 0 from 150 to 150.")).to_be_visible()
 
 
+def test_a_search_ignores_case_and_can_start_a_time_ago(page, server):
+    for value in ["Rain in ZÜRICH", b"\xff RAIN", "sun", "ΟΔΟΣ"]:
+        publish(server, value)
+    for text, count in {"rain": 2, "Zürich": 1, "οδος": 1}.items():
+        found = CLIENT.get(f"{server.url}/console/api/messages?stream=weather&from=earliest&text={text}").json()
+        assert len(found["messages"]) == count, text
+    visit(page, server, "stream?stream=weather&at=-1h&text=SUN")
+    expect(page.get_by_text("1 found. Searched partition 0 from 0 to 3.")).to_be_visible()
+    for start, count in {"-1h": 4, "-1ms": 0}.items():
+        assert len(CLIENT.get(f"{server.url}/v1/streams/weather/messages?from={start}").json()["messages"]) == count
+
+
 def test_a_preview_leaves_a_paused_stream_paused(server):
     change(server, "pause", {"name": "weather"})
     wish = {"group": "billing", "stream": "weather", "to": "start", "preview": True}

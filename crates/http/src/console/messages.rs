@@ -44,14 +44,15 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// The conditions of a search. An empty one is always met.
 struct Filter {
     key: String,
-    text: String,
+    /// In lower case.
+    text: Vec<u8>,
     header: String,
 }
 
 impl Filter {
     fn of(call: &Call<'_>) -> Self {
         let [key, text, header] = ["key", "text", "header"].map(|name| call.text(name).to_owned());
-        Self { key, text, header }
+        Self { key, text: lower_case(text.as_bytes()), header }
     }
 
     /// The view of a message that passes. The text is searched in the decoded value, if there is one.
@@ -59,7 +60,7 @@ impl Filter {
         let decode = || decoding?.decode(record);
         let decoded = if self.text.is_empty() { None } else { decode() };
         let searched = if let Some(Ok(decoded)) = &decoded { decoded.json.as_bytes() } else { &record.value };
-        if !self.passes(record) || memmem::find(searched, self.text.as_bytes()).is_none() {
+        if !self.passes(record) || !self.has_text(searched) {
             return None;
         }
         let mut view = view(partition, record);
@@ -74,6 +75,10 @@ impl Filter {
         Some(view)
     }
 
+    fn has_text(&self, value: &[u8]) -> bool {
+        self.text.is_empty() || memmem::find(&lower_case(value), &self.text).is_some()
+    }
+
     fn passes(&self, record: &Record) -> bool {
         let (name, value) =
             self.header.split_once('=').map_or((&*self.header, None), |(name, value)| (name, Some(value)));
@@ -81,6 +86,23 @@ impl Filter {
         (self.key.is_empty() || record.key.as_deref() == Some(self.key.as_bytes()))
             && (name.is_empty() || headers.any(|it| it.name == name && value.is_none_or(|value| it.value == value)))
     }
+}
+
+/// Bytes that are not UTF-8 stay as they are.
+fn lower_case(bytes: &[u8]) -> Vec<u8> {
+    if bytes.is_ascii() {
+        return bytes.to_ascii_lowercase();
+    }
+    let mut lower = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for letter in chunk.valid().chars().flat_map(char::to_lowercase) {
+            // Greek has two small letters for one capital sigma.
+            let letter = if letter == 'ς' { 'σ' } else { letter };
+            lower.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        lower.extend_from_slice(chunk.invalid());
+    }
+    lower
 }
 
 fn request(call: &Call<'_>, from: &str) -> Result<ReadRequest, Refusal> {

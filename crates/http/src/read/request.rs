@@ -80,7 +80,8 @@ pub(crate) struct ReadRequest {
 impl ReadRequest {
     /// A read without limits, for the console. `from`, and `isolation` in the query, are as in the API.
     pub(crate) fn new(head: &Parts, stream: &str, partition: Option<u32>, from: &str) -> Result<Self, Refusal> {
-        let invalid = || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z");
+        let invalid =
+            || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z or -1h");
         let (asker, stream, start) = (Asker::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
         let query = head.uri.query().unwrap_or_default().as_bytes();
         Ok(Self {
@@ -149,7 +150,7 @@ fn start(text: &str) -> Option<Start> {
         "latest" => StartPosition::Latest,
         "new" => StartPosition::NewOnly,
         _ if text.bytes().all(|byte| byte.is_ascii_digit()) => StartPosition::Offset(text.parse().ok()?),
-        _ if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('-') => {
+        _ if text.starts_with(|first: char| first.is_ascii_digit() || first == '-') && text.contains('-') => {
             // A `+` before the time zone arrives as a blank, unless the client has escaped it.
             let text = if text.contains('T') { text.replace(' ', "+") } else { text.to_owned() };
             StartPosition::Timestamp(parse_time(&text, SystemTime::now().into()).ok()?.time)

@@ -63,7 +63,7 @@ export function messages(visit, { may, paused }) {
     field("Header, or name=value", "header", { value: header, size: 12 }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all", value: partition }),
     choice("Search", "start", Object.entries(STARTS), start),
-    field("Or from offset or time", "at", { value: at, placeholder: "2026-01-31T10:00:00Z", size: 18 }),
+    field("Or from offset or time", "at", { value: at, placeholder: "-1h or 2026-01-31", size: 18 }),
     choice("Transactions", "isolation", Object.entries(ISOLATIONS), isolation),
     submit("Search"),
     liveButton,

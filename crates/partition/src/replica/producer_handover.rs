@@ -62,7 +62,8 @@ impl Following<'_> {
     /// after the leader sent it. A leader from before the level of producers has no state to send.
     pub(super) fn lacks_producers(&self, message: &Message) -> bool {
         let Body::Append { previous, producers: None, .. } = &message.body else { return false };
-        previous.end == self.open.log.log_end()
+        message.leader_epoch == self.follower.leader_epoch()
+            && previous.end == self.open.log.log_end()
             && self.follower.begins_anew()
             && self.open.context.server.agreed_producers.read().compares_ids
     }

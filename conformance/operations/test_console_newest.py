@@ -72,9 +72,10 @@ def test_aborted_and_open_transactions_are_passed(server):
 
 def test_the_pages_end_where_the_stream_was_truncated(server):
     sent = publish(server, "weather", 0, [f"{number}" for number in range(80)])
-    server.admin("streams", "truncate", "weather", "--before", "21", "--yes")
-    wait_until(lambda: len(server.values()) == 59, "the truncation")
-    assert all_values(server) == sent[:20:-1]
+    server.admin("streams", "truncate", "weather", "--before", "30", "--yes")
+    wait_until(lambda: len(server.values()) == 50, "the truncation")
+    page = ask(server).json()
+    assert (values_of(page), page["at_end"], page["trouble"]) == (sent[:29:-1], True, None)
 
 
 def test_a_partition_without_a_leader_hides_only_its_own_messages(new_cluster):

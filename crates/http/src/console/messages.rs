@@ -177,7 +177,7 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
     }
     page.messages.sort_by_key(|found| found.time);
     Ok(json!({
-        "messages": page.into_views(), "searched": ranges(&start, reader.position()),
+        "messages": page.into_views(), "searched": ranges(&start, reader.position()), "start": text_of(&start),
         "next": text_of(reader.position()), "at_end": is_at_end, "trouble": reader.trouble().map(|it| &it.error),
     }))
 }
@@ -190,28 +190,37 @@ async fn search_backward(call: &Call<'_>) -> Result<Value, Refusal> {
     }
     let request = request(call, if before.is_empty() { "new" } else { before })?;
     let mut reader = BackwardReader::open(&call.console.api, &request).await?;
-    let (mut page, mut is_at_start) = (Page::new(call), false);
-    while reader.read_bytes() < SEARCH_BYTES_MAX && Instant::now() < page.deadline {
-        let Ok(next) = timeout_at(page.deadline, reader.next()).await else { break };
-        let Some(Taken { partition, record, decoding }) = next? else {
-            is_at_start = true;
-            break;
-        };
+    let (start, mut page) = (reader.end(), Page::new(call));
+    while page.has_room(NEWEST_MESSAGES_MAX)
+        && reader.window_bytes() < SEARCH_BYTES_MAX
+        && Instant::now() < page.deadline
+        && let Ok(next) = timeout_at(page.deadline, reader.next()).await
+        && let Some(Taken { partition, record, decoding }) = next?
+    {
         page.offer(partition, &record, decoding);
-        if !page.has_room(NEWEST_MESSAGES_MAX) {
-            is_at_start = reader.position().offsets.iter().all(|offset| offset.get() == 0);
-            break;
-        }
     }
+    let (next, trouble) = (reader.position(), trouble_of(&reader, &start));
+    // Only a look at the next message tells whether there is another page.
+    let trouble_count = reader.troubles().len();
+    let is_at_end = matches!(timeout_at(page.deadline, reader.next()).await, Ok(Ok(None)))
+        && reader.troubles().len() == trouble_count;
+    Ok(json!({
+        "messages": page.into_views(), "searched": ranges(&next, &start),
+        "start": text_of(&start), "next": text_of(&next), "at_end": is_at_end, "trouble": trouble,
+    }))
+}
+
+/// What the user must know about a page that began at `start`.
+fn trouble_of(reader: &BackwardReader, start: &Position) -> Option<String> {
     let mut troubles = reader.troubles();
-    let trouble = troubles.next().map(|first| match troubles.len() {
+    let Some(first) = troubles.next() else {
+        let slow = reader.next_partition().filter(|_| reader.position() == *start);
+        return slow.map(|partition| format!("Partition {partition} was not read in time."));
+    };
+    Some(match troubles.len() {
         0 => format!("Messages may be missing, because {}.", first.error),
         others => format!("Messages of {} partitions may be missing. For one, {}.", others + 1, first.error),
-    });
-    Ok(json!({
-        "messages": page.into_views(), "searched": ranges(&reader.position(), &reader.end()),
-        "next": text_of(&reader.position()), "at_end": is_at_start, "trouble": trouble,
-    }))
+    })
 }
 
 /// The offsets between two positions, for each partition that has some.

@@ -38,11 +38,13 @@ pub(crate) struct BackwardReader {
     tails: Vec<Tail>,
     /// The partitions that may have more messages. The greatest turn is next.
     turns: BinaryHeap<Turn>,
-    /// Why partitions are left out.
+    /// Why messages of partitions are left out.
     troubles: BTreeMap<usize, Refusal>,
     values: Values,
     meter: Meter,
-    read_bytes: usize,
+    /// The memory of the messages in all windows so far, and of those that are not taken.
+    window_bytes: usize,
+    held_bytes: usize,
     _slot: Option<Slot>,
 }
 
@@ -66,6 +68,12 @@ struct Tail {
     decoding: Option<Decoding>,
 }
 
+impl Tail {
+    fn new(end: Offset) -> Self {
+        Self { end, taken_from: end, width: FIRST_WIDTH, held: VecDeque::new(), decoding: None }
+    }
+}
+
 /// A message, with its partition and its schema.
 pub(crate) struct Taken<'a> {
     pub(crate) partition: u32,
@@ -84,9 +92,8 @@ impl BackwardReader {
             }
             _ => UNKNOWN_END,
         };
-        let new_tail = |end| Tail { end, taken_from: end, width: FIRST_WIDTH, held: VecDeque::new(), decoding: None };
-        let tails: Vec<Tail> = partitions.clone().map(end_of).map(new_tail).collect();
-        let silent = |partition| Refusal::unavailable(format!("partition {partition} has not answered in time"));
+        let tails: Vec<Tail> = partitions.clone().map(end_of).map(Tail::new).collect();
+        let silent = |partition| Refusal::unavailable(format!("partition {partition} was not read in time"));
         let mut reader = Self {
             first_partition: partitions.start,
             troubles: partitions.map(silent).enumerate().collect(),
@@ -94,19 +101,22 @@ impl BackwardReader {
             turns: BinaryHeap::new(),
             values: request.values,
             meter: source.caller.gate.meter(Limit::Fetch),
-            read_bytes: 0,
+            window_bytes: 0,
+            held_bytes: 0,
             source,
             _slot: slot,
         };
-        reader.find_turns().await?;
+        // Only the first page waits for an election.
+        let is_first_page = matches!(request.start, Start::At(_));
+        reader.find_turns(if is_first_page { ELECTION_PATIENCE } else { Duration::ZERO }).await?;
         Ok(reader)
     }
 
-    async fn find_turns(&mut self) -> Result<(), Refusal> {
+    async fn find_turns(&mut self, election_patience: Duration) -> Result<(), Refusal> {
         let (began, source, first_partition) = (Instant::now(), &self.source, self.first_partition);
         let ends: Vec<Offset> = self.tails.iter().map(|tail| tail.end).collect();
         let lookups = stream::iter((first_partition..).zip(ends)).map(|(partition, end)| async move {
-            let found = Newest::before(source, partition, end, began + ELECTION_PATIENCE).await;
+            let found = Newest::before(source, partition, end, began + election_patience).await;
             ((partition - first_partition) as usize, found)
         });
         let answers: Vec<_> =
@@ -127,7 +137,7 @@ impl BackwardReader {
     /// The newest message that is not taken yet. `None` at the start of all partitions that can be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Taken<'_>>, Refusal> {
         while let Some(&Turn { time, index }) = self.turns.peek() {
-            let partition = self.first_partition + u32::try_from(index).unwrap_or_default();
+            let partition = self.partition(index);
             let Some(record) = self.tails[index].held.pop_back() else {
                 let has_more = match self.refill(index, partition).await {
                     Ok(has_more) => has_more,
@@ -140,6 +150,7 @@ impl BackwardReader {
             self.turns.pop();
             self.turns.push(self.turn(index, record.time));
             self.meter.owe(record_bytes(&record) as u64);
+            self.held_bytes = self.held_bytes.saturating_sub(record_memory_bytes(&record));
             self.tails[index].taken_from = record.offset;
             return Ok(Some(Taken { partition, record, decoding: self.tails[index].decoding.as_ref() }));
         }
@@ -153,12 +164,16 @@ impl BackwardReader {
     /// Reads the next window of a partition. `false` if the partition has no more messages.
     async fn refill(&mut self, index: usize, partition: u32) -> Result<bool, Refusal> {
         OptionFuture::from(self.meter.settle()).await;
-        let room = HELD_BYTES_MAX / self.tails.len();
+        let room = HELD_BYTES_MAX.saturating_sub(self.held_bytes) / 2;
         let (source, tail) = (&self.source, &mut self.tails[index]);
         let mut window = Window::read(source, partition, tail.taken_from, tail.width, room).await?;
         let records = window.records.make_contiguous();
         tail.decoding = self.values.decoding(&source.caller, source.stream.name.as_str(), records).await;
-        self.read_bytes += window.bytes;
+        self.window_bytes += window.bytes;
+        self.held_bytes += window.bytes;
+        if window.is_damaged {
+            self.troubles.insert(index, Refusal::unavailable(format!("a part of partition {partition} is damaged")));
+        }
         tail.width = if window.is_full { window.records.len() as u64 } else { tail.width.saturating_mul(2) };
         if window.records.is_empty() {
             tail.taken_from = window.start;
@@ -177,14 +192,23 @@ impl BackwardReader {
         Ok(())
     }
 
-    /// Why partitions are left out.
+    /// Why messages of partitions are left out.
     pub(crate) fn troubles(&self) -> impl ExactSizeIterator<Item = &Refusal> {
         self.troubles.values()
     }
 
-    /// The memory of all messages that were read, whether they are taken or not.
-    pub(crate) fn read_bytes(&self) -> usize {
-        self.read_bytes
+    /// The memory of the messages that were taken, and of those that are ready to be taken.
+    pub(crate) fn window_bytes(&self) -> usize {
+        self.window_bytes
+    }
+
+    /// The partition that has the next turn.
+    pub(crate) fn next_partition(&self) -> Option<u32> {
+        self.turns.peek().map(|turn| self.partition(turn.index))
+    }
+
+    fn partition(&self, index: usize) -> u32 {
+        self.first_partition + u32::try_from(index).unwrap_or_default()
     }
 
     /// Where this read began.
@@ -215,12 +239,14 @@ impl Newest {
         let end = end.min(source.find(partition, StartPosition::NewOnly, deadline).await?);
         let window = Window::read(source, partition, end, FIRST_WIDTH, 0).await?;
         // Without a message so near the end, any time is possible. The partition then has the first turn.
-        let time = window.records.back().map(|record| record.time).or((!window.is_first).then_some(Timestamp::MAX));
+        let may_have_more = !window.is_first || window.is_damaged;
+        let time = window.records.back().map(|record| record.time).or(may_have_more.then_some(Timestamp::MAX));
         Ok(Self { end, time })
     }
 }
 
 /// The last messages in a range of offsets.
+#[derive(Default)]
 struct Window {
     /// Where the range begins, or the log if that is later.
     start: Offset,
@@ -228,6 +254,7 @@ struct Window {
     is_first: bool,
     /// Whether the first messages of the range are left out for lack of room.
     is_full: bool,
+    is_damaged: bool,
     records: VecDeque<Record>,
     bytes: usize,
 }
@@ -236,14 +263,14 @@ impl Window {
     /// Reads the `width` offsets before `end`, and keeps as many of the last messages as fit into `room` bytes.
     async fn read(source: &Arc<Source>, partition: u32, end: Offset, width: u64, room: usize) -> Result<Self, Refusal> {
         let start = Offset::new(end.get().saturating_sub(width));
-        let mut window =
-            Self { start, is_first: start == Offset::ZERO, is_full: false, records: VecDeque::new(), bytes: 0 };
+        let mut window = Self { start, is_first: start == Offset::ZERO, ..Self::default() };
         let (mut next, mut is_archived) = (start, false);
         while next < end {
             let fetched = source.fetch(partition, at(next), FetchGoal::Records).await?;
             if fetched.start > next {
                 (window.start, window.is_first) = (fetched.start.min(end), true);
             }
+            window.is_damaged |= fetched.is_damaged && fetched.start < end;
             fetched.records.iter().take_while(|record| record.offset < end).for_each(|it| window.keep(it, room));
             if fetched.next >= fetched.high_watermark {
                 // An open transaction holds back all that follows it.

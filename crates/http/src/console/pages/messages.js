@@ -99,7 +99,7 @@ class MessageView {
     fill(this.state, text).className = tone;
   }
 
-  /** `passed` has the `next` of each page before this one, so that the user can go back. */
+  /** `passed` has the starts of the pages up to this one, so that the user can go back. It is empty at first. */
   async search(filter, start, passed = []) {
     const signal = this.stop("Searching…");
     const isBackward = start === "end";
@@ -126,9 +126,10 @@ class MessageView {
         const buttons = [...this.more.querySelectorAll("button")];
         (buttons.find((it) => it.textContent === name) ?? buttons[0])?.focus();
       });
+    const starts = passed.length > 0 ? passed : [found.start];
     const turns = [
-      passed.length > 0 && turn(isBackward ? "Newer messages" : "Go back", passed.slice(0, -1)),
-      !found.at_end && turn(isBackward ? "Older messages" : "Search on", [...passed, found.next]),
+      starts.length > 1 && turn(isBackward ? "Newer messages" : "Go back", starts.slice(0, -1)),
+      !found.at_end && turn(isBackward ? "Older messages" : "Search on", [...starts, found.next]),
     ].filter(Boolean);
     fill(
       this.more,

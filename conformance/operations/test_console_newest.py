@@ -3,7 +3,6 @@
 import base64
 
 import httpx
-
 from observing.clients import Transactional
 from server import DEADLINE, wait_until
 

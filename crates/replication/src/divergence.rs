@@ -34,6 +34,13 @@ pub struct LogTail {
     pub end: Offset,
 }
 
+impl LogTail {
+    /// Whether the log is empty and begins after offset 0. No batch will tell it of the producers before that.
+    pub fn begins_anew(self) -> bool {
+        self.epoch.is_none() && self.end > Offset::ZERO
+    }
+}
+
 /// The leader epochs of a log, and where the log starts and ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {

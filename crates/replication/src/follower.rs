@@ -309,10 +309,9 @@ impl Follower {
         }
     }
 
-    /// Whether its log is empty and begins after offset 0. No batch will tell it of the producers before that.
-    pub fn begins_anew(&self) -> bool {
-        let tail = self.history.tail();
-        tail.epoch.is_none() && tail.end > Offset::ZERO
+    /// The last epoch and the end of its log.
+    pub fn tail(&self) -> LogTail {
+        self.history.tail()
     }
 
     fn on_append(

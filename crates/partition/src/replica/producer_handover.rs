@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use liftbridge_commitlog::AppendError;
 use liftbridge_replication::{Body, Message};
-use liftbridge_types::{BrokerId, Offset};
+use liftbridge_types::BrokerId;
 
 use crate::replica::following::Following;
 use crate::replica::leading::Leading;
@@ -16,8 +16,7 @@ impl Leading<'_> {
     /// Notes whether a follower's message says that its log is empty.
     pub(super) fn note_empty_follower(&mut self, from: &BrokerId, message: &Message) {
         if let Body::Position { tail, .. } = &message.body
-            && tail.epoch.is_none()
-            && tail.end > Offset::ZERO
+            && tail.begins_anew()
         {
             // Another position does not cancel the note: it may be an older message that arrives late.
             let (note, start) = ((from.clone(), tail.end), self.open.log.log_start());
@@ -64,7 +63,7 @@ impl Following<'_> {
         let Body::Append { previous, producers: None, .. } = &message.body else { return false };
         message.leader_epoch == self.follower.leader_epoch()
             && previous.end == self.open.log.log_end()
-            && self.follower.begins_anew()
+            && self.follower.tail().begins_anew()
             && self.open.context.server.agreed_producers.read().compares_ids
     }
 

@@ -13,6 +13,7 @@ mod completions;
 mod config;
 mod cursors;
 mod debug;
+mod export;
 mod groups;
 mod import;
 mod keys;
@@ -58,6 +59,8 @@ pub(crate) enum Command {
     /// Read messages from a stream.
     #[command(visible_alias = "consume")]
     Subscribe(subscribe::SubscribeArguments),
+    /// Write a stream as Parquet files, with a column for each field of its messages.
+    Export(export::ExportArguments),
     /// Look at the cluster itself, and take servers out of it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -145,6 +148,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Streams(command) => streams::run(command, &connection.connect().await?, &mut output).await,
         Command::Publish(command) => publish::run(command, &connection, &mut output).await,
         Command::Subscribe(command) => subscribe::run(command, &connection, &mut output).await,
+        Command::Export(command) => export::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,
         Command::Partitions(command) => partitions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,

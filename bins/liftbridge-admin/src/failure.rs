@@ -45,6 +45,10 @@ pub(crate) enum Failure {
     GoDirectory(#[from] liftbridge_go_directory::GoError),
     #[error(transparent)]
     Archive(#[from] liftbridge_tiered_storage::ArchiveError),
+    #[error(transparent)]
+    Table(#[from] liftbridge_tables::TableError),
+    #[error("{count} partitions are not exported to their end: run the command again when they can be read")]
+    NotExported { count: usize },
     #[error("the archive has faults: see the list on standard output")]
     ArchiveFaults,
     #[error(transparent)]
@@ -245,6 +249,11 @@ impl Failure {
             _ => self.call()?,
         };
         (call.reason() == Some(Reason::NoCredentials)).then_some(&call.message)
+    }
+
+    /// Whether the server has refused a login or a right.
+    pub(crate) fn is_callers_fault(&self) -> bool {
+        self.call().is_some_and(CallError::is_callers_fault)
     }
 
     /// The call that has failed.

@@ -21,6 +21,7 @@ pub(crate) struct KnownSchemas {
     answers: BTreeMap<SchemaName, Known>,
     /// When the current work began. No answer expires during it, so it ends.
     began: Instant,
+    outage: Option<SchemaError>,
 }
 
 #[derive(Debug)]
@@ -40,12 +41,12 @@ pub(crate) async fn checks_of(client: &Client, stream: &str) -> Result<Option<Sc
 
 impl KnownSchemas {
     pub(crate) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), answers: BTreeMap::new(), began: Instant::now() }
+        Self { client: client.clone(), answers: BTreeMap::new(), began: Instant::now(), outage: None }
     }
 
     /// Repeats `work` until it has all schemas that it needs. The error says why there is no result.
     pub(crate) async fn give_to<T>(&mut self, work: impl Fn(&dyn Find) -> Result<T, Stop>) -> Result<T, String> {
-        self.began = Instant::now();
+        (self.began, self.outage) = (Instant::now(), None);
         if self.answers.len() >= NAMES_MAX {
             self.answers.clear();
         }
@@ -56,13 +57,20 @@ impl KnownSchemas {
                 Err(Stop::Needs(name)) => name,
             };
             if let Some(Known { found: Err(error), .. }) = self.current(&name) {
-                return Err(format!("cannot get {name}: {error}"));
+                let reason = format!("cannot get {name}: {error}");
+                self.outage = matches!(error, SchemaError::Call(call) if call.retryable()).then(|| error.clone());
+                return Err(reason);
             }
             let found = self.load(&name).await;
             let is_fixed = matches!(found, Ok(Some(_))) && !matches!(name, SchemaName::Latest(_));
             let expires = (!is_fixed).then(|| Instant::now() + CHANGING_ANSWER_AGE_MAX);
             self.answers.insert(name, Known { found, expires });
         }
+    }
+
+    /// Why the last work has got no answer from the registry, if it may get one later.
+    pub(crate) fn outage(&self) -> Option<&SchemaError> {
+        self.outage.as_ref()
     }
 
     fn current(&self, name: &SchemaName) -> Option<&Known> {

@@ -10,6 +10,7 @@ mod commands;
 mod confirmation;
 mod connection;
 mod credentials;
+mod decoding;
 mod failure;
 mod isolation;
 mod known_schemas;
@@ -19,6 +20,7 @@ mod output;
 mod program;
 mod progress;
 mod secrets;
+mod stop_signal;
 mod storage_view;
 mod values;
 

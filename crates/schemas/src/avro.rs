@@ -2,6 +2,7 @@
 
 mod check;
 mod compatibility;
+mod data_type;
 mod decode;
 mod encode;
 mod logical;

@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{SchemaCheck, SchemaType};
+use liftbridge_types::{SchemaCheck, SchemaName, SchemaType};
 
+use crate::data_type::DataType;
 use crate::finding::{Find, Found, Stop};
 use crate::framing::Part;
 use crate::judge::PartRule;
+use crate::language::RecordType;
 
 /// A value as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decoded {
     /// The id of its schema.
     pub schema_id: i32,
+    /// Its message in a Protobuf file.
+    pub record: RecordType,
     /// On one line.
     pub json: String,
 }
@@ -49,9 +53,22 @@ impl Decoder {
         }
     }
 
+    /// Whether a value should have a schema: it names one, or the stream's values have one without that.
+    pub fn expects_schema(&self, value: Part<'_>) -> bool {
+        self.plain.is_some() || value.header.is_some() || value.schema_name().is_some()
+    }
+
     /// Whether there is a value to decode. An empty one with a schema counts: it is a Protobuf message of defaults.
     pub fn has_work(&self, value: Part<'_>, is_null: impl FnOnce() -> bool) -> bool {
         !value.bytes.is_empty() || (value.header.is_some() || self.plain.is_some()) && !is_null()
+    }
+
+    /// The type of the values that were decoded with this schema and record.
+    ///
+    /// # Errors
+    /// See [`Stop`].
+    pub fn data_type(schema_id: i32, record: RecordType, answers: &dyn Find) -> Result<DataType, Stop> {
+        Ok(Found::named(&SchemaName::Id(schema_id), answers)?.compiled()?.data_type(record))
     }
 
     /// One value.
@@ -62,12 +79,14 @@ impl Decoder {
         let Some(framed) = value.framed() else {
             let rule = self.plain.as_ref().ok_or_else(|| value.unnamed("value", ""))?;
             return rule.with_versions(&*rule.latest(answers)?, answers, |schema_id, schema, record| {
-                Ok(Decoded { schema_id, json: schema.decode(record, value.bytes)? })
+                Ok(Decoded { schema_id, record, json: schema.decode(record, value.bytes)? })
             });
         };
         let found = Found::named(&framed.name, answers)?;
         let schema = found.compiled()?;
-        let json = framed.open(schema).and_then(|(record, data)| schema.decode(record, data));
-        Ok(Decoded { schema_id: found.id, json: json.map_err(|it| Stop::Misfit(it.under(&framed.name)))? })
+        let decoded = framed
+            .open(schema)
+            .and_then(|(record, data)| Ok(Decoded { schema_id: found.id, record, json: schema.decode(record, data)? }));
+        decoded.map_err(|it| Stop::Misfit(it.under(&framed.name)))
     }
 }

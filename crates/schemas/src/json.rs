@@ -3,6 +3,7 @@
 mod compatibility;
 mod documents;
 mod encode;
+mod place;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,10 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use self::documents::Documents;
+use self::place::Place;
 use self::survey::Survey;
 use crate::bundle::Import;
+use crate::data_type::{DataType, TypeWalk};
 use crate::input::Items;
 use crate::language::Forms;
 use crate::limits::JSON_BYTES_MAX;
@@ -71,6 +74,10 @@ impl JsonSchema {
         Cell::parse(text).iter().for_each(|cell| cell.write(&mut canonical));
         let canonical = String::from_utf8_lossy(&canonical).into_owned();
         Forms { stored: text.to_owned(), canonical, normalized: self.documents.root().value.to_string() }
+    }
+
+    pub(crate) fn data_type(&self) -> DataType {
+        Place::of([self.documents.root()]).data_type(&mut TypeWalk::new())
     }
 
     pub(crate) fn title(&self) -> &str {

@@ -1,7 +1,7 @@
 //! What each language says about a schema.
 
 /// One of the messages of a Protobuf file. Avro and JSON Schema have only one type of record.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordType(pub(crate) usize);
 
 /// The texts that stand for a schema.

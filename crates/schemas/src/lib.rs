@@ -24,6 +24,7 @@ mod avro;
 mod bundle;
 mod comparison;
 pub mod confluent;
+mod data_type;
 mod decoder;
 mod encoder;
 mod finding;
@@ -43,6 +44,7 @@ mod schema;
 mod testing;
 
 pub use bundle::Bundle;
+pub use data_type::{DataField, DataType};
 pub use decoder::{Decoded, Decoder};
 pub use encoder::{Encoder, EncoderChoice};
 pub use finding::{Answer, Find, Found, Stop};

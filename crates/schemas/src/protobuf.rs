@@ -2,6 +2,7 @@
 
 mod check;
 mod compatibility;
+mod data_type;
 mod encode;
 mod files;
 mod guard;

@@ -5,6 +5,7 @@ use liftbridge_types::SchemaType;
 use crate::avro::Avro;
 use crate::bundle::Bundle;
 use crate::comparison::Verdict;
+use crate::data_type::DataType;
 use crate::input::Input;
 use crate::json::JsonSchema;
 use crate::language::{Forms, RecordType};
@@ -132,6 +133,15 @@ impl Schema {
             Language::Avro(avro) => avro.name(),
             Language::Protobuf(file) => file.message_name(record),
             Language::Json(json) => json.title(),
+        }
+    }
+
+    /// The type of a record's values.
+    pub fn data_type(&self, record: RecordType) -> DataType {
+        match &self.language {
+            Language::Avro(avro) => avro.data_type(),
+            Language::Protobuf(file) => file.data_type(record),
+            Language::Json(json) => json.data_type(),
         }
     }
 

@@ -120,6 +120,11 @@ pub(super) const LAYERS: &[Layer] = &[
         never: &["tokio", "http", "axum", "hyper", "tonic", "rand"],
     },
     Layer {
+        name: "liftbridge-tables",
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-ingest-formats", "liftbridge-schemas"]),
+        never: &["tokio", "tonic", "arrow", "rand"],
+    },
+    Layer {
         name: "liftbridge-partition",
         may_use: MayUse::Only(&[
             "liftbridge-types",
@@ -397,6 +402,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-object-stores",
             "liftbridge-go-directory",
             "liftbridge-schemas",
+            "liftbridge-tables",
             "liftbridge-registry-client",
         ]),
         never: &["prost", "axum", "raft"],

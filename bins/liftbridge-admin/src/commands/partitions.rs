@@ -7,7 +7,7 @@ mod prefer;
 mod producers;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, PartitionId, PartitionName};
+use liftbridge_client::{Client, Offset, PartitionId, PartitionInfoError, PartitionName, RouteError};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -60,4 +60,29 @@ pub(super) async fn of_stream(client: &Client, stream: &str) -> Result<Vec<Parti
         Some(info) => Ok(info.partitions.iter().map(|partition| partition.id).collect()),
         None => Err(Failure::NoSuchStream { name: stream.to_owned() }),
     }
+}
+
+/// The offset after the newest message that readers get.
+pub(super) async fn readable_end(client: &Client, stream: &str, partition: PartitionId) -> Result<Offset, Failure> {
+    match client.fetch_partition_metadata(stream, partition).await {
+        Ok(info) => Ok(info.high_watermark),
+        // A paused partition has no leader, but every broker that keeps it knows its high watermark.
+        Err(error @ (PartitionInfoError::NotLeader(_) | PartitionInfoError::Route(RouteError::NoLeader(_)))) => {
+            let metadata = client.fetch_metadata(&[stream]).await?;
+            let info = metadata.streams.first().and_then(|stream| stream.partition(partition));
+            match info.filter(|info| info.paused) {
+                Some(info) => Ok(info.high_watermark),
+                None => Err(why_unread(client, stream, partition).await.unwrap_or_else(|| error.into())),
+            }
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The reason why a partition that is not paused has no leader to read from. `None` if no server reports one.
+async fn why_unread(client: &Client, stream: &str, partition: PartitionId) -> Option<Failure> {
+    let explained = client.explain_partition(stream, partition).await.ok()?;
+    let unanswered = explained.leader_failure.map(|failure| format!("its leader does not answer: {failure}"));
+    let reason = unanswered.or_else(|| explained.waits_for.into_iter().next())?;
+    Some(Failure::NotLed { partition: PartitionName { stream: stream.to_owned(), partition }, reason })
 }

@@ -1,7 +1,6 @@
 //! `subscribe`: prints the messages of one partition or of all, in one of three formats. `message_view` formats a
 //! message, and `partition_read` continues after damaged messages.
 
-mod decoding;
 mod partition_read;
 
 use std::task::Poll;
@@ -9,14 +8,13 @@ use std::task::Poll;
 use futures_util::stream::{poll_fn, select_all};
 use futures_util::{Stream, StreamExt};
 use liftbridge_client::{
-    Client, Offset, PartitionId, PartitionInfoError, PartitionName, ReceivedMessage, RouteError, Start, Stop,
-    Subscribe, SubscribeError, Subscription,
+    Client, Offset, PartitionId, ReceivedMessage, Start, Stop, Subscribe, SubscribeError, Subscription,
 };
 
-use self::decoding::Decoding;
 use crate::arguments::ConnectionArguments;
-use crate::commands::partitions::of_stream;
+use crate::commands::partitions::{of_stream, readable_end};
 use crate::commands::transactions::oldest_open_in;
+use crate::decoding::{Decoding, Encoded};
 use crate::failure::{self, Failure};
 use crate::isolation::Isolation;
 use crate::message_columns::MessageColumns;
@@ -105,14 +103,6 @@ pub(crate) async fn run(
     writer.finish()
 }
 
-/// The reason why a partition that is not paused has no leader to read from. `None` if no server reports one.
-async fn why_unread(client: &Client, stream: &str, partition: PartitionId) -> Option<Failure> {
-    let explained = client.explain_partition(stream, partition).await.ok()?;
-    let unanswered = explained.leader_failure.map(|failure| format!("its leader does not answer: {failure}"));
-    let reason = unanswered.or_else(|| explained.waits_for.into_iter().next())?;
-    Some(Failure::NotLed { partition: PartitionName { stream: stream.to_owned(), partition }, reason })
-}
-
 /// Writes messages as they arrive, and reports damaged ones.
 struct Writer<'a> {
     arguments: &'a SubscribeArguments,
@@ -184,7 +174,13 @@ impl<'a> Writer<'a> {
     }
 
     async fn write(&mut self, message: &ReceivedMessage) -> Result<(), Failure> {
-        let decoded = if let Some(decoding) = &mut self.decoding { decoding.decode(message).await } else { None };
+        let mut decoded = None;
+        if let Some(decoding) = &mut self.decoding {
+            let headers = Vec::from_iter(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
+            decoded = decoding
+                .decode(&Encoded { value: &message.value, has_key: message.key.is_some(), headers: &headers })
+                .await;
+        }
         if self.arguments.values {
             match decoded {
                 Some(Ok(decoded)) => return self.output.bytes_line(decoded.json.as_bytes()),
@@ -313,26 +309,10 @@ impl SubscribeArguments {
 
     /// The offset after the newest committed message.
     async fn high_watermark(&self, client: &Client, partition: PartitionId) -> Result<Offset, Failure> {
-        match client.fetch_partition_metadata(&self.stream, partition).await {
-            Ok(info) => {
-                if let Some(open) = oldest_open_in(client, &self.stream, partition).await.and_then(|it| it.first_offset)
-                {
-                    note!(
-                        "partition {partition}: a transaction is open from offset {open}; --follow waits for its end"
-                    );
-                }
-                Ok(info.high_watermark)
-            }
-            // A paused partition has no leader, but every broker that keeps it knows its high watermark.
-            Err(error @ (PartitionInfoError::NotLeader(_) | PartitionInfoError::Route(RouteError::NoLeader(_)))) => {
-                let metadata = client.fetch_metadata(&[&self.stream]).await?;
-                let info = metadata.streams.first().and_then(|stream| stream.partition(partition));
-                match info.filter(|info| info.paused) {
-                    Some(info) => Ok(info.high_watermark),
-                    None => Err(why_unread(client, &self.stream, partition).await.unwrap_or_else(|| error.into())),
-                }
-            }
-            Err(error) => Err(error.into()),
+        let end = readable_end(client, &self.stream, partition).await?;
+        if let Some(open) = oldest_open_in(client, &self.stream, partition).await.and_then(|it| it.first_offset) {
+            note!("partition {partition}: a transaction is open from offset {open}; --follow waits for its end");
         }
+        Ok(end)
     }
 }

@@ -60,6 +60,11 @@ impl Decoding {
         needs
     }
 
+    /// Whether a message should have a schema. If not, it is no fault that it cannot be decoded.
+    pub fn expects_schema(&self, record: &Record) -> bool {
+        self.decoder.expects_schema(value_of(record))
+    }
+
     /// The JSON of one of the messages, or why there is none. `None` for a tombstone.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
         let (value, headers) = (value_of(record), record.headers.iter().map(|it| (&it.name[..], &it.value[..])));

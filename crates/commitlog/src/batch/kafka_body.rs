@@ -220,14 +220,23 @@ impl Batch {
 impl RecordView<'_> {
     /// The time that Kafka's consumers see if the record is a copy of a Kafka record. See [`KAFKA_TIME_HEADER`].
     pub(crate) fn producer_time(&self) -> Option<i64> {
-        let (_, text) = self.headers().filter(|(name, _)| *name == KAFKA_TIME_HEADER.as_bytes()).last()?;
-        str::from_utf8(text).ok()?.parse().ok().filter(|time| *time >= 0)
+        producer_millis(self.headers())
     }
 
     /// Whether Kafka's consumers get a null value: for one of our tombstones, and for a copy of a null.
     fn is_null(&self) -> bool {
         self.value().is_empty() && empty_means_null(self.key().is_some(), self.headers())
     }
+}
+
+fn producer_millis<'a>(headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<i64> {
+    let (_, text) = headers.filter(|(name, _)| *name == KAFKA_TIME_HEADER.as_bytes()).last()?;
+    str::from_utf8(text).ok()?.parse().ok().filter(|time| *time >= 0)
+}
+
+/// The time that a Kafka producer has given the message with these headers. See [`KAFKA_TIME_HEADER`].
+pub fn kafka_producer_time<'a>(headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<Timestamp> {
+    producer_millis(headers)?.checked_mul(1_000_000).map(Timestamp::from_nanos)
 }
 
 /// Whether the empty value of a message with these headers is no value at all. That holds for a tombstone, which has a

@@ -65,7 +65,7 @@ impl Filter {
         }
         let mut view = view(partition, record);
         match decoded.or_else(decode) {
-            Some(Ok(Decoded { schema_id, json })) => {
+            Some(Ok(Decoded { schema_id, json, .. })) => {
                 (view["schema_id"], view["decoded"]) = (schema_id.into(), bytes(json.as_bytes(), VALUE_BYTES_MAX));
             }
             // Most streams have no schema, and that is no error.

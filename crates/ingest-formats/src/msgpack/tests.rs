@@ -150,3 +150,12 @@ proptest! {
         prop_assert_eq!(columns(&json!({ "v": [value] })), [row.to_string()]);
     }
 }
+
+#[test]
+fn a_stored_value_is_shown_as_json_only_if_it_is_one_whole_map() {
+    let map = b"\x82\xa1a\x01\xa1b\x92\xc3\xc0";
+    assert_eq!(super::msgpack_as_json(map).unwrap(), r#"{"a":1,"b":[true,null]}"#);
+    for other in [&map[..map.len() - 1], &[map, &b"\x01"[..]].concat(), b"\x80", b"\x01", b"{}", b""] {
+        assert_eq!(super::msgpack_as_json(other), None, "{other:?}");
+    }
+}

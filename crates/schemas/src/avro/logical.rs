@@ -4,6 +4,7 @@ use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat};
 use serde_json::{Map, Value};
 
 use super::Shape;
+use crate::data_type::DataType;
 use crate::misfit::Misfit;
 use crate::numbers::{DECIMAL_DIGITS_MAX, out_of_range};
 
@@ -57,6 +58,15 @@ impl Logical {
 }
 
 impl Time {
+    pub(super) fn data_type(self) -> DataType {
+        match self.form {
+            Form::Date => DataType::Date,
+            Form::OfDay => DataType::TimeOfDay,
+            Form::Instant => DataType::Instant,
+            Form::Local => DataType::LocalTime,
+        }
+    }
+
     /// `None` if RFC 3339 has no text for it.
     pub(super) fn text(self, count: i64) -> Option<String> {
         let nanos = i128::from(count) * self.unit_nanos;

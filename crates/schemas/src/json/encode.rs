@@ -1,22 +1,13 @@
 //! Writes a row for a JSON Schema. Only the fields of CSV change: the schema gives them their types.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use super::JsonSchema;
-use super::documents::Node;
+use super::place::Place;
 use super::types::Types;
 use crate::misfit::Misfit;
 use crate::numbers::{Whole, not_a_number};
 use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
-
-/// What a schema says about one value.
-struct Place<'a> {
-    /// All schemas that may apply to it.
-    nodes: Vec<Node<'a>>,
-    types: Types,
-}
 
 impl JsonSchema {
     pub(crate) fn has_property(&self, name: &str) -> bool {
@@ -33,35 +24,12 @@ impl JsonSchema {
     }
 }
 
-impl<'a> Place<'a> {
-    fn of(schemas: impl IntoIterator<Item = Node<'a>>) -> Self {
-        let mut place = Self { nodes: Vec::new(), types: Types::NONE };
-        for schema in schemas {
-            let parts = schema.parts();
-            let choices = parts.iter().filter_map(|part| part.get("anyOf").or(part.get("oneOf")));
-            let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)));
-            place.types = place.types.or(Types::of(&parts).and(chosen.types));
-            place.nodes.extend(parts.into_iter().chain(chosen.nodes));
-        }
-        // Otherwise two branches with the same `$ref` would double the nodes at each level of a row.
-        let mut seen = BTreeSet::new();
-        place.nodes.retain(|node| seen.insert(node.address()));
-        if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
-    }
-
-    fn property(&self, name: &str) -> Self {
-        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("properties")?.get(name))))
-    }
-
-    fn keyword(&self, keyword: &str) -> Option<&'a Value> {
-        self.nodes.iter().find_map(|node| node.value.get(keyword))
-    }
-
+impl Place<'_> {
     fn write(&self, cell: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
         match cell {
             Cell::Object(members) => self.write_object(members, rules, json)?,
             Cell::List(cells) => {
-                let item = Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("items"))));
+                let item = self.item();
                 json.push(b'[');
                 for cell in cells {
                     separate(json);

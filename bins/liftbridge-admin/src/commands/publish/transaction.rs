@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 
 use liftbridge_client::{AbortCause, Client, RoundRobin, Transaction, TransactionError};
 use serde::Serialize;
-use tokio::signal::ctrl_c;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::publish::PublishArguments;
@@ -14,6 +12,7 @@ use crate::commands::publish::input::Input;
 use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::progress;
+use crate::stop_signal::stop_signal;
 
 /// How much longer than the transaction's time-out the command waits for the outcome of its commit.
 const OUTCOME_PATIENCE: Duration = Duration::from_secs(15);
@@ -40,6 +39,7 @@ pub(super) async fn run(
     let sent = tokio::select! {
         // Ctrl-C also ends the program that writes into a pipe. That end of the input must not commit.
         biased;
+        // Without an abort, readers would wait for the time-out.
         Ok(()) = stop_signal() => Err(Failure::Interrupted),
         sent = send_all(arguments, input, &mut transaction) => sent,
     };
@@ -62,12 +62,6 @@ pub(super) async fn run(
     let _ = timeout(DELETION_PATIENCE, client.delete_transactional_name(&name)).await;
     let view = CommittedView { seconds, ..stored.inspect_err(explain)? };
     output.result(&view, || format!("committed {} messages, {} bytes in {seconds:.3} s", view.published, view.bytes))
-}
-
-/// Ctrl-C, or the signal of `timeout`, systemd and Docker. Without an abort, readers would wait for the time-out.
-async fn stop_signal() -> std::io::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! { interrupted = ctrl_c() => interrupted, _ = terminate.recv() => Ok(()) }
 }
 
 fn explain(failure: &Failure) {

@@ -1,0 +1,37 @@
+//! The data type of an Avro schema.
+
+use super::{Avro, Logical, Shape, Type, TypeId};
+use crate::data_type::{DataType, TypeWalk};
+
+impl Avro {
+    pub(crate) fn data_type(&self) -> DataType {
+        self.data_type_of(self.root, &mut TypeWalk::new())
+    }
+
+    fn data_type_of(&self, id: TypeId, walk: &mut TypeWalk<TypeId>) -> DataType {
+        let Type { shape, logical, .. } = &self.types[id];
+        walk.enter(id, |walk| match (shape, *logical) {
+            (_, Some(Logical::Decimal { precision, scale })) => DataType::Decimal { precision, scale },
+            (_, Some(Logical::Time(time))) => time.data_type(),
+            (Shape::Null, _) => DataType::Json,
+            (Shape::Boolean, _) => DataType::Boolean,
+            (Shape::Int, _) => DataType::Int,
+            (Shape::Long, _) => DataType::Long,
+            (Shape::Float, _) => DataType::Float,
+            (Shape::Double, _) => DataType::Double,
+            (Shape::Bytes | Shape::Fixed(_), _) => DataType::Bytes,
+            (Shape::String | Shape::Enum(_), _) => DataType::Text,
+            (Shape::Array(item), _) => DataType::List(self.data_type_of(*item, walk).into()),
+            (Shape::Map(value), _) => DataType::Map(self.data_type_of(*value, walk).into()),
+            (Shape::Union(branches), _) => {
+                match Vec::from_iter(branches.iter().filter(|it| !matches!(self.types[**it].shape, Shape::Null)))[..] {
+                    [only] => self.data_type_of(*only, walk),
+                    _ => DataType::Json,
+                }
+            }
+            (Shape::Record(record), _) => {
+                DataType::record(record.fields.iter().map(|it| (it.name.as_str(), self.data_type_of(it.type_id, walk))))
+            }
+        })
+    }
+}

@@ -1,0 +1,145 @@
+//! The types of a schema's values, as far as all three languages agree on them. A table makes its columns of these.
+
+use serde::{Deserialize, Serialize};
+
+/// Deeper values have the type [`DataType::Json`].
+const DEPTH_MAX: usize = 12;
+/// So have the values after this many. Types that name each other can make a small schema very wide.
+const PARTS_MAX: usize = 2000;
+
+/// The type of a value. Each value may also be null. The comments say how it is written in decoded JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataType {
+    /// `true` or `false`.
+    Boolean,
+    /// A whole number of 32 bits.
+    Int,
+    /// A whole number of 64 bits. Protobuf has it in quotes.
+    Long,
+    /// A number of 32 bits, or `"NaN"`, `"Infinity"` or `"-Infinity"`.
+    Float,
+    /// The same with 64 bits.
+    Double,
+    /// An exact number. Protobuf's `uint64` is one, in quotes.
+    Decimal {
+        /// The most digits.
+        precision: usize,
+        /// How many of them follow the point.
+        scale: usize,
+    },
+    /// A text, or the name of a symbol.
+    Text,
+    /// Bytes in base64.
+    Bytes,
+    /// `"2026-12-24"`.
+    Date,
+    /// `"10:00:00"`.
+    TimeOfDay,
+    /// `"2026-12-24T10:00:00Z"`.
+    Instant,
+    /// `"2026-12-24T10:00:00"`.
+    LocalTime,
+    /// An array.
+    List(Box<Self>),
+    /// An object with any names.
+    Map(Box<Self>),
+    /// An object with these members. There is at least one.
+    Record(Vec<DataField>),
+    /// Any JSON: a choice of several types, or a type that contains itself.
+    Json,
+}
+
+/// A member of a [`DataType::Record`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataField {
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub data_type: DataType,
+}
+
+impl DataType {
+    pub(crate) fn record<'a>(fields: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        let fields =
+            Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField { name: name.to_owned(), data_type }));
+        if fields.is_empty() { Self::Json } else { Self::Record(fields) }
+    }
+}
+
+/// Bounds a walk through the types of a schema. A `T` tells one type from the others.
+pub(crate) struct TypeWalk<T> {
+    open: Vec<T>,
+    part_count: usize,
+}
+
+impl<T: PartialEq> TypeWalk<T> {
+    pub(crate) const fn new() -> Self {
+        Self { open: Vec::new(), part_count: 0 }
+    }
+
+    /// What `find` gives for a type, unless the walk is within this type already, or has gone too far.
+    pub(crate) fn enter(&mut self, id: T, find: impl FnOnce(&mut Self) -> DataType) -> DataType {
+        self.part_count += 1;
+        if self.open.contains(&id) || self.open.len() == DEPTH_MAX || self.part_count > PARTS_MAX {
+            return DataType::Json;
+        }
+        self.open.push(id);
+        let found = find(self);
+        self.open.pop();
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{SchemaDefinition, SchemaType};
+    use serde_json::json;
+
+    use crate::{Bundle, Schema};
+
+    /// The type of each field.
+    fn fields(language: SchemaType, text: &str) -> serde_json::Value {
+        let schema = Schema::compile(&Bundle::new(SchemaDefinition::new(language, text))).unwrap();
+        let super::DataType::Record(fields) = schema.data_type(schema.record_named(None).unwrap()) else {
+            panic!("{text}")
+        };
+        fields.into_iter().map(|field| (field.name, json!(field.data_type))).collect()
+    }
+
+    #[test]
+    fn avro_has_logical_types_and_optional_fields() {
+        let text = r#"{"type": "record", "name": "Order", "fields": [
+            {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+            {"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+            {"name": "tags", "type": ["null", {"type": "array", "items": "string"}]},
+            {"name": "either", "type": ["int", "string"]},
+            {"name": "parent", "type": ["null", "Order"]}]}"#;
+        let price = json!({"decimal": {"precision": 9, "scale": 2}});
+        let expected =
+            json!({"at": "instant", "price": price, "tags": {"list": "text"}, "either": "json", "parent": "json"});
+        assert_eq!(fields(SchemaType::Avro, text), expected);
+    }
+
+    #[test]
+    fn protobuf_has_maps_and_well_known_types() {
+        let text = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+            import "google/protobuf/wrappers.proto";
+            message Order { uint32 count = 1; map<int32, bytes> parts = 2; google.protobuf.Timestamp at = 3;
+                google.protobuf.FloatValue weight = 4; repeated Order children = 5; }"#;
+        let expected = json!({
+            "count": "long", "parts": {"map": "bytes"}, "at": "instant", "weight": "float", "children": {"list": "json"}
+        });
+        assert_eq!(fields(SchemaType::Protobuf, text), expected);
+    }
+
+    #[test]
+    fn a_json_schema_has_a_type_where_it_allows_one_type() {
+        let text = r##"{"type": "object", "properties": {"count": {"type": ["integer", "null"]},
+            "sizes": {"type": "array", "items": {"type": "number"}}, "any": {}, "parent": {"$ref": "#"},
+            "note": {"oneOf": [{"type": "null"}, {"type": "string"}]}}}"##;
+        let expected =
+            json!({"count": "long", "sizes": {"list": "double"}, "any": "json", "parent": "json", "note": "text"});
+        assert_eq!(fields(SchemaType::Json, text), expected);
+    }
+}

@@ -1,0 +1,66 @@
+//! What a JSON Schema says about one place in a value, whatever references and choices lead there.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::documents::Node;
+use super::types::Types;
+use crate::data_type::{DataType, TypeWalk};
+
+/// What a schema says about one value.
+pub(super) struct Place<'a> {
+    /// All schemas that may apply to it.
+    pub(super) nodes: Vec<Node<'a>>,
+    pub(super) types: Types,
+}
+
+impl<'a> Place<'a> {
+    pub(super) fn of(schemas: impl IntoIterator<Item = Node<'a>>) -> Self {
+        let mut place = Self { nodes: Vec::new(), types: Types::NONE };
+        for schema in schemas {
+            let parts = schema.parts();
+            let choices = parts.iter().filter_map(|part| part.get("anyOf").or(part.get("oneOf")));
+            let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)));
+            place.types = place.types.or(Types::of(&parts).and(chosen.types));
+            place.nodes.extend(parts.into_iter().chain(chosen.nodes));
+        }
+        // Otherwise two branches with the same `$ref` would double the nodes at each level of a row.
+        let mut seen = BTreeSet::new();
+        place.nodes.retain(|node| seen.insert(node.address()));
+        if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
+    }
+
+    pub(super) fn property(&self, name: &str) -> Self {
+        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("properties")?.get(name))))
+    }
+
+    pub(super) fn keyword(&self, keyword: &str) -> Option<&'a Value> {
+        self.nodes.iter().find_map(|node| node.value.get(keyword))
+    }
+
+    /// What it says about each item of an array.
+    pub(super) fn item(&self) -> Self {
+        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("items"))))
+    }
+
+    /// The walk knows an object by its `properties`, because references to it have nodes of their own.
+    pub(super) fn data_type(&self, walk: &mut TypeWalk<usize>) -> DataType {
+        let properties = || self.nodes.iter().filter_map(|node| node.get("properties"));
+        let Some(first) = properties().chain(self.nodes.iter().copied()).next() else { return DataType::Json };
+        let is = |types: Types| self.types.or(Types::NULL) == types.or(Types::NULL);
+        walk.enter(first.address(), |walk| match () {
+            () if is(Types::BOOLEAN) => DataType::Boolean,
+            () if is(Types::INTEGER) => DataType::Long,
+            () if is(Types::NUMBER) => DataType::Double,
+            () if is(Types::STRING) => DataType::Text,
+            () if is(Types::ARRAY) => DataType::List(self.item().data_type(walk).into()),
+            // Many schemas have `properties` without `type`.
+            () if is(Types::OBJECT) || is(Types::ALL) => {
+                let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
+                DataType::record(names.into_iter().map(|name| (name, self.property(name).data_type(walk))))
+            }
+            () => DataType::Json,
+        })
+    }
+}

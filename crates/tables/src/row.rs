@@ -1,0 +1,130 @@
+//! A message, as a table takes it.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use liftbridge_ingest_formats::{JsonMember, json_members, json_string};
+use liftbridge_schemas::{DataType, Decoded};
+use liftbridge_types::{Offset, Timestamp};
+use serde_json::json;
+
+use crate::cell::Cell;
+
+/// The columns before the fields, and those after them. Their names begin with `_`, because fields are often called
+/// `time` or `key`, and because `offset` and `partition` are reserved in SQL.
+pub(crate) const HEAD: [(&str, DataType); 7] = [
+    ("_partition", DataType::Int),
+    ("_offset", DataType::Long),
+    ("_time", DataType::Instant),
+    ("_producer_time", DataType::Instant),
+    ("_key", DataType::Text),
+    ("_key_bytes", DataType::Bytes),
+    ("_headers", DataType::Json),
+];
+pub(crate) const TAIL: [(&str, DataType); 6] = [
+    ("_value", DataType::Text),
+    ("_value_bytes", DataType::Bytes),
+    ("_tombstone", DataType::Boolean),
+    ("_schema_id", DataType::Int),
+    ("_error", DataType::Text),
+    ("_rest", DataType::Json),
+];
+
+/// One message.
+#[derive(Clone, Debug)]
+pub struct Row<'a> {
+    /// Its partition.
+    pub partition: u32,
+    /// Its offset.
+    pub offset: Offset,
+    /// When it was stored.
+    pub time: Timestamp,
+    /// The time that a Kafka producer has given it.
+    pub producer_time: Option<Timestamp>,
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// The names and values of its headers.
+    pub headers: Vec<(&'a [u8], &'a [u8])>,
+    /// Its value.
+    pub content: Content<'a>,
+}
+
+/// The value of a message.
+#[derive(Clone, Copy, Debug)]
+pub enum Content<'a> {
+    /// It has none, not even an empty one.
+    Tombstone,
+    /// It has no schema. A JSON object gets columns all the same.
+    Plain(&'a [u8]),
+    /// It has a schema of this type.
+    Decoded(&'a Decoded, &'a DataType),
+    /// It names a schema, and cannot be decoded for this reason.
+    Undecoded(&'a [u8], &'a str),
+}
+
+impl<'a> Content<'a> {
+    /// `None` if the value is no object.
+    pub(crate) fn members(self) -> Option<Vec<JsonMember<'a>>> {
+        match self {
+            Self::Plain(bytes) => json_members(std::str::from_utf8(bytes).ok()?),
+            Self::Decoded(decoded, _) => json_members(&decoded.json),
+            Self::Tombstone | Self::Undecoded(..) => None,
+        }
+    }
+
+    /// The cells of [`TAIL`]. `rest` is `None` if the value is no object.
+    pub(crate) fn tail(self, rest: Option<&[JsonMember<'_>]>) -> [Option<Cell>; TAIL.len()] {
+        let [text, bytes] = match self {
+            _ if rest.is_some() => [None, None],
+            Self::Tombstone => [None, None],
+            Self::Plain(bytes) => text_or_bytes(bytes),
+            Self::Decoded(Decoded { json, .. }, _) => {
+                text_or_bytes(json_string(json).unwrap_or(Cow::Borrowed(json)).as_bytes())
+            }
+            Self::Undecoded(bytes, _) => [None, Some(Cell::bytes(bytes))],
+        };
+        let members = rest.unwrap_or_default().iter().map(|it| format!("{}:{}", json!(it.name), it.json));
+        [
+            text,
+            bytes,
+            Some(Cell::Boolean(matches!(self, Self::Tombstone))),
+            if let Self::Decoded(decoded, _) = self { Some(Cell::Int(decoded.schema_id)) } else { None },
+            if let Self::Undecoded(_, reason) = self { Some(Cell::bytes(reason)) } else { None },
+            object(members),
+        ]
+    }
+}
+
+impl Row<'_> {
+    /// The cells of [`HEAD`].
+    pub(crate) fn head(&self) -> [Option<Cell>; HEAD.len()] {
+        let micros = |time: Timestamp| Cell::Long(time.as_nanos().div_euclid(1000));
+        let [key, key_bytes] = self.key.map_or([None, None], text_or_bytes);
+        let headers = self.headers.iter().map(|(name, value)| {
+            let value =
+                std::str::from_utf8(value).map_or_else(|_| json!({ "base64": STANDARD.encode(value) }), |it| json!(it));
+            format!("{}:{value}", json!(String::from_utf8_lossy(name)))
+        });
+        [
+            Some(Cell::Int(self.partition.cast_signed())),
+            Some(Cell::Long(self.offset.get().cast_signed())),
+            Some(micros(self.time)),
+            self.producer_time.map(micros),
+            key,
+            key_bytes,
+            object(headers),
+        ]
+    }
+}
+
+fn text_or_bytes(bytes: &[u8]) -> [Option<Cell>; 2] {
+    let cell = Some(Cell::bytes(bytes));
+    if std::str::from_utf8(bytes).is_ok() { [cell, None] } else { [None, cell] }
+}
+
+/// `None` without members. A name may come twice.
+fn object(members: impl Iterator<Item = String>) -> Option<Cell> {
+    let members = Vec::from_iter(members);
+    (!members.is_empty()).then(|| Cell::bytes(format!("{{{}}}", members.join(","))))
+}

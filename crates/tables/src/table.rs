@@ -1,0 +1,127 @@
+//! One export: its folder, its columns, and the file that is being written.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use liftbridge_schemas::DataField;
+use liftbridge_types::{Offset, Timestamp};
+
+use crate::error::TableError;
+use crate::file::{ParquetFile, Placed};
+use crate::folder::{FileName, Folder};
+use crate::layout::Layout;
+use crate::row::{Content, Row};
+
+/// The stream of an export.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    /// Its name.
+    pub stream: &'a str,
+    /// When it was created, if its server tells.
+    pub created_at: Option<Timestamp>,
+}
+
+/// A file that has its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FinishedFile {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Its size.
+    pub bytes: u64,
+    /// The number of its rows.
+    pub rows: u64,
+    /// How many of them have something in the column `_rest`.
+    pub rows_with_rest: u64,
+    /// How many of them have an `_error`.
+    pub undecoded_rows: u64,
+    /// Whether earlier files have other columns.
+    pub has_new_columns: bool,
+}
+
+/// Writes the rows of one partition after the other, each in the order of their offsets.
+pub struct Table {
+    folder: Folder,
+    layout: Layout,
+    file_bytes_max: usize,
+    open: Option<OpenFile>,
+}
+
+struct OpenFile {
+    parquet: ParquetFile,
+    name: FileName,
+    columns: Vec<DataField>,
+    rows: u64,
+    rows_with_rest: u64,
+    undecoded_rows: u64,
+}
+
+impl Table {
+    /// Begins an export, or goes on with the one in the folder.
+    ///
+    /// # Errors
+    /// When the folder has another export, or is in use.
+    pub fn open(folder: &Path, source: &Source<'_>, file_bytes_max: usize) -> Result<Self, TableError> {
+        let folder = Folder::open(folder, source)?;
+        Ok(Self { layout: Layout::new(folder.columns().to_vec()), folder, file_bytes_max, open: None })
+    }
+
+    /// The offset after the last finished file of a partition.
+    pub fn end_of(&self, partition: u32) -> Option<Offset> {
+        self.folder.end_of(partition)
+    }
+
+    /// Makes room for a value that will be written. If all fields are seen before, all files get the same columns.
+    pub fn expect(&mut self, content: Content<'_>) {
+        self.layout.place(content, &content.members().unwrap_or_default());
+    }
+
+    /// Adds a row. Returns the file before it, if the row begins a new one.
+    ///
+    /// # Errors
+    /// When the disk refuses. The rows since the last finished file are not written then.
+    pub fn write(&mut self, row: &Row<'_>) -> Result<Option<FinishedFile>, TableError> {
+        let members = row.content.members();
+        let places = self.layout.place(row.content, members.as_deref().unwrap_or_default());
+        let is_over = |open: &OpenFile| open.parquet.is_full() || open.name.partition != row.partition;
+        let finished =
+            if self.layout.has_grown() || self.open.as_ref().is_some_and(is_over) { self.finish()? } else { None };
+        let mut open = self.open.take().map_or_else(|| self.begin(row), Ok)?;
+        let placed =
+            members.map(|all| all.into_iter().zip(places).map(|(member, column)| Placed { member, column }).collect());
+        let has_rest =
+            open.parquet.add(row, placed).map_err(|error| TableError::at(&self.folder.unfinished())(error))?;
+        (open.name.last, open.rows) = (row.offset, open.rows + 1);
+        open.rows_with_rest += u64::from(has_rest);
+        open.undecoded_rows += u64::from(matches!(row.content, Content::Undecoded(..)));
+        self.open = Some(open);
+        Ok(finished)
+    }
+
+    fn begin(&mut self, row: &Row<'_>) -> Result<OpenFile, TableError> {
+        let (columns, path) = (self.layout.fix(), self.folder.unfinished());
+        let parquet = ParquetFile::create(&path, &columns, self.file_bytes_max).map_err(TableError::at(&path))?;
+        let name = FileName { partition: row.partition, first: row.offset, last: row.offset };
+        Ok(OpenFile { parquet, name, columns, rows: 0, rows_with_rest: 0, undecoded_rows: 0 })
+    }
+
+    /// Ends the file that is being written, if there is one.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn finish(&mut self) -> Result<Option<FinishedFile>, TableError> {
+        let Some(OpenFile { parquet, name, columns, rows, rows_with_rest, undecoded_rows }) = self.open.take() else {
+            return Ok(None);
+        };
+        let bytes = parquet.finish().map_err(TableError::at(&self.folder.unfinished()))?;
+        let has_new_columns = self.folder.has_files() && columns != self.folder.columns();
+        let path = self.folder.keep(name, columns)?;
+        Ok(Some(FinishedFile { path, bytes, rows, rows_with_rest, undecoded_rows, has_new_columns }))
+    }
+}
+
+impl fmt::Debug for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}

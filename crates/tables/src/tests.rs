@@ -1,0 +1,139 @@
+use std::fs::{self, File};
+use std::path::Path;
+
+use liftbridge_schemas::{DataField, DataType, Decoded, RecordType};
+use liftbridge_types::{Offset, Timestamp};
+use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use parquet::record::Field;
+
+use crate::{Content, FinishedFile, Row, Source, Table, TableError};
+
+const ORDERS: Source<'_> = Source { stream: "orders", created_at: Some(Timestamp::from_nanos(7)) };
+
+fn open(folder: &Path) -> Table {
+    Table::open(folder, &ORDERS, 1 << 20).unwrap()
+}
+
+fn plain(json: &str) -> Content<'_> {
+    Content::Plain(json.as_bytes())
+}
+
+/// Writes the values after those that the table has, and returns the files.
+fn write<'a>(table: &mut Table, values: impl IntoIterator<Item = Content<'a>>) -> Vec<FinishedFile> {
+    let mut files = Vec::new();
+    for (number, content) in (table.end_of(0).unwrap_or_default().get()..).zip(values) {
+        let (offset, time) = (Offset::new(number), Timestamp::EPOCH);
+        let row = Row { partition: 0, offset, time, producer_time: None, key: None, headers: Vec::new(), content };
+        files.extend(table.write(&row).unwrap());
+    }
+    files.extend(table.finish().unwrap());
+    files
+}
+
+/// Each row as the library reads it, without the nulls and the columns that all rows have.
+fn rows(file: &FinishedFile) -> Vec<String> {
+    let is_shown = |(name, field): &(&String, &Field)| {
+        !matches!(field, Field::Null) && !["_partition", "_offset", "_time", "_tombstone"].contains(&name.as_str())
+            || **field == Field::Bool(true)
+    };
+    let reader = SerializedFileReader::new(File::open(&file.path).unwrap()).unwrap();
+    let text = |row: parquet::record::Row| {
+        Vec::from_iter(row.get_column_iter().filter(is_shown).map(|(name, field)| format!("{name}={field}"))).join(" ")
+    };
+    reader.get_row_iter(None).unwrap().map(|row| text(row.unwrap())).collect()
+}
+
+#[test]
+fn values_that_were_expected_share_one_file_and_lose_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = open(folder.path());
+    let values = [
+        plain(r#"{"rain": 0, "gust": "NA", "id": 7, "tags": {"a": [1]}, "none": null}"#),
+        plain(r#"{"rain": 0.5, "gust": 20, "id": "x7", "ID": 1, "_time": 2, "rain": 3}"#),
+        plain("no JSON"),
+        Content::Plain(b"\xff"),
+        Content::Plain(b""),
+        Content::Tombstone,
+        Content::Undecoded(b"\0a", "too short"),
+    ];
+    values.iter().for_each(|value| table.expect(*value));
+    let [file] = &write(&mut table, values)[..] else { panic!("one file") };
+    let expected = [
+        r#"rain=0.0 id="7" tags="{"a": [1]}" _rest="{"gust":"NA"}""#,
+        r#"rain=0.5 gust=20 id="x7" _rest="{"ID":1,"_time":2,"rain":3}""#,
+        r#"_value="no JSON""#,
+        "_value_bytes=[255]",
+        r#"_value="""#,
+        "_tombstone=true",
+        r#"_value_bytes=[0, 97] _error="too short""#,
+    ];
+    assert_eq!(rows(file), expected);
+    assert_eq!((file.rows, file.rows_with_rest, file.undecoded_rows, file.has_new_columns), (7, 2, 1, false));
+}
+
+#[test]
+fn a_written_column_only_becomes_wider_also_in_a_later_run() {
+    let folder = tempfile::tempdir().unwrap();
+    write(&mut open(folder.path()), [plain(r#"{"n": 1}"#)]);
+    let later = [r#"{"n": "one"}"#, r#"{"n": 2}"#, r#"{"n": 2.5}"#, r#"{"n": 3}"#, r#"{"m": true}"#];
+    let files = write(&mut open(folder.path()), later.map(plain));
+    let expected = [vec![r#"_rest="{"n":"one"}""#, "n=2"], vec!["n=2.5", "n=3.0"], vec!["m=true"]];
+    assert_eq!(Vec::from_iter(files.iter().map(rows)), expected);
+    assert_eq!(Vec::from_iter(files.iter().map(|file| file.has_new_columns)), [false, true, true]);
+    assert!(files[1].path.ends_with("00000-00000000000000000003-00000000000000000004.parquet"));
+}
+
+#[test]
+fn nested_values_keep_their_nulls_and_empty_lists() {
+    let field = |name: &str, data_type| DataField { name: name.to_owned(), data_type };
+    let item = DataType::Record(vec![field("n", DataType::Int), field("m", DataType::List(DataType::Text.into()))]);
+    let fields = vec![field("items", DataType::List(item.into())), field("sums", DataType::Map(DataType::Long.into()))];
+    let decoded = [
+        r#"{"items": [{"n": 1, "m": ["a", null]}, null, {"n": null, "m": []}], "sums": {"x": "2", "y": null}}"#,
+        r#"{"items": [], "sums": {}}"#,
+        r#"{"items": [{"n": 1, "other": 2}], "sums": null}"#,
+    ];
+    let decoded = decoded.map(|json| Decoded { schema_id: 1, record: RecordType::default(), json: json.to_owned() });
+    let (folder, data_type) = (tempfile::tempdir().unwrap(), DataType::Record(fields));
+    let files = write(&mut open(folder.path()), decoded.iter().map(|it| Content::Decoded(it, &data_type)));
+    let expected = [
+        r#"items=[{n: 1, m: ["a", null]}, null, {n: null, m: []}] sums={"x" -> 2, "y" -> null} _schema_id=1"#,
+        "items=[] sums={} _schema_id=1",
+        r#"items=[{n: 1, m: null}] _schema_id=1 _rest="{"items":[{"n": 1, "other": 2}]}""#,
+    ];
+    assert_eq!(rows(&files[0]), expected);
+}
+
+#[test]
+fn rows_of_a_file_that_was_not_finished_do_not_count() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = Table::open(folder.path(), &ORDERS, 1).unwrap();
+    assert_eq!(write(&mut table, [plain("a"), plain("b")]).len(), 2);
+    let (offset, time, content) = (Offset::new(9), Timestamp::EPOCH, plain("c"));
+    table.write(&Row { partition: 0, offset, time, producer_time: None, key: None, headers: vec![], content }).unwrap();
+    assert!(matches!(Table::open(folder.path(), &ORDERS, 1), Err(TableError::Locked(_))));
+    drop(table);
+    let table = open(folder.path());
+    assert_eq!([0, 1].map(|partition| table.end_of(partition)), [Some(Offset::new(2)), None]);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
+}
+
+/// Later releases must go on in the folders of this one.
+#[test]
+fn the_description_of_format_1_stays_the_same_and_names_its_stream() {
+    let folder = tempfile::tempdir().unwrap();
+    write(&mut open(folder.path()), [plain(r#"{"n": 1}"#)]);
+    let (path, refusal) =
+        (folder.path().join("_export.json"), |source| Table::open(folder.path(), source, 1).unwrap_err());
+    let text = r#"{"format":1,"stream":"orders","created":7,"columns":[{"name":"n","data_type":"long"}]}"#;
+    assert_eq!(fs::read_to_string(&path).unwrap(), text);
+    for other in [&Source { stream: "other", ..ORDERS }, &Source { created_at: None, ..ORDERS }] {
+        assert!(matches!(refusal(other), TableError::OtherExport { .. }));
+    }
+    for wrong in [&text.replace(":1,", ":2,"), &text[..20]] {
+        fs::write(&path, wrong).unwrap();
+        assert!(matches!(refusal(&ORDERS), TableError::Unreadable { .. }));
+    }
+    fs::remove_file(&path).unwrap();
+    assert!(matches!(refusal(&ORDERS), TableError::OtherExport { .. }));
+}

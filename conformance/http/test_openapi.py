@@ -15,6 +15,9 @@ HERE = Path(__file__).parent
 
 def test_schemathesis_finds_no_failure(server, tmp_path, full):
     server.admin("queues", "create", "billing", "--streams", "weather")
+    server.admin("groups", "seek", "readers", "--stream", "weather", "--to", "earliest")
+    server.create("spare")
+    server.create("doomed")
     before = server.memory()
     command = [sys.executable, "-m", "schemathesis.cli", "--config-file", HERE / "schemathesis.toml"]
     command += ["run", f"{server.url}/openapi.json", "--url", server.url, "--phases", "examples,coverage,fuzzing"]

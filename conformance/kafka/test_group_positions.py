@@ -38,8 +38,8 @@ def metric(servers, name, group):
     return sum(map(float, re.findall(line, pages, re.MULTILINE)))
 
 
-def console(server, page, **parameters):
-    return HTTP.get(f"{server.url}/console/api/{page}", params=parameters).json()
+def by_http(server, page, **parameters):
+    return HTTP.get(f"{server.url}/v1/{page}", params=parameters).json()
 
 
 def test_a_consumer_that_waits_for_its_topic_goes_on_at_the_restored_offset(start_server, tmp_path):
@@ -105,7 +105,7 @@ def test_a_cluster_without_listeners_restores_moves_and_measures_groups(start_se
     for group in [*GROUPS, "own"]:
         assert sum(row["lag"] for row in first.shown("groups", "lag", group)) == 56
         wait_until(lambda group=group: metric(cluster, "lag", group) == 56, "the lag")
-    assert {row["lag"] for row in console(first, "groups")["rows"] if row["id"] != "early"} == {"56"}
+    assert {row["lag"] for row in by_http(first, "groups")["groups"] if row["id"] != "early"} == {56}
 
 
 def test_seek_and_delete_reach_a_kafka_group_and_make_no_second_one(server):
@@ -116,8 +116,7 @@ def test_seek_and_delete_reach_a_kafka_group_and_make_no_second_one(server):
     assert (moved["from"], moved["to"], committed(server, "billing", "orders")) == (10, 3, 3)
     assert [row["protocol"] for row in server.shown("groups", "list")] == ["kafka"]
 
-    wish = {"group": "billing", "protocol": "kafka", "stream": "orders", "to": "5", "preview": False}
-    HTTP.post(f"{server.url}/console/api/move", json=wish, headers={"Origin": server.url}).raise_for_status()
+    HTTP.post(f"{server.url}/v1/groups/billing/move", json={"stream": "orders", "to": 5}).raise_for_status()
     assert committed(server, "billing", "orders") == 5
     server.admin("groups", "delete", "billing", "--stream=orders")
     assert server.shown("groups", "list") == [] and committed(server, "billing", "orders") < 0
@@ -141,7 +140,7 @@ def test_command_metric_and_console_agree_on_a_consumer_that_hangs(server):
         member.commit(offsets=[TopicPartition("orders", 0, 10)], asynchronous=False)
         assert [row["lag"] for row in server.shown("groups", "lag", "billing")] == [0, 10, 10]
         assert (metric([server], "lag", "billing"), metric([server], "members", "billing")) == (20, 1)
-        assert [(row["lag"], row["members"]) for row in console(server, "groups")["rows"]] == [("20", 1)]
-        rows = console(server, "group", group="billing", protocol="kafka")["rows"]
-        assert [row["position"] for row in rows] == ["10", None, None]
+        assert [(row["lag"], row["member_count"]) for row in by_http(server, "groups")["groups"]] == [(20, 1)]
+        rows = by_http(server, "groups/billing", protocol="kafka")["partitions"]
+        assert [row["position"] for row in rows] == [10, None, None]
         assert "stop them first" in attempt(server, "groups", "seek", "billing", "--stream=orders", "--to=new").stderr

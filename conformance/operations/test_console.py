@@ -3,15 +3,14 @@
 import base64
 import json
 import os
-import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx
-import pytest
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
+from observing.browser import Keyboard, browser, page
 from observing.clients import Transactional, call
 from server import DEADLINE, run, wait_until
 
@@ -20,28 +19,6 @@ PAGES = Path(__file__).parents[2] / "crates/http/src/console/pages"
 LOGINS = {"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"}
 ROOT = {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
 CLIENT = httpx.Client(timeout=DEADLINE, headers={"Connection": "close"})
-expect.set_options(timeout=60_000)
-
-
-@pytest.fixture(scope="module")
-def browser():
-    with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=shutil.which("chromium"))
-
-
-@pytest.fixture
-def page(browser):
-    """A tab. The test fails after a dialog, a script error, a violated policy or a request to another origin."""
-    context = browser.new_context(viewport={"width": 1280, "height": 760})
-    page, faults, origins = context.new_page(), [], set()
-    page.set_default_timeout(60_000)
-    page.on("dialog", lambda dialog: (faults.append(dialog.message), dialog.dismiss()))
-    page.on("pageerror", lambda error: faults.append(error.stack))
-    page.on("console", lambda line: ("Policy" in line.text or "Trusted" in line.text) and faults.append(line.text))
-    page.on("request", lambda request: origins.add(httpx.URL(request.url).netloc))
-    yield page
-    context.close()
-    assert faults == [] and len(origins) == 1
 
 
 def visit(page, server, place):
@@ -66,7 +43,7 @@ def change(server, name, body, **parameters):
     """Makes a change as the console's pages do."""
     url, headers = f"{server.url}/console/api/{name}", {"Origin": server.url}
     answer = CLIENT.post(url, json=body, params=parameters, headers=headers)
-    assert answer.status_code == 200, answer.text
+    assert answer.is_success, answer.text
 
 
 def publish(server, value, key=None, headers=(), stream="weather"):
@@ -79,8 +56,8 @@ def publish(server, value, key=None, headers=(), stream="weather"):
 
 
 def position(server, group):
-    [row] = CLIENT.get(f"{server.url}/console/api/group", params={"group": group}).json()["rows"]
-    return row["position"]
+    [row] = CLIENT.get(f"{server.url}/v1/groups/{group}").json()["partitions"]
+    return str(row["position"])
 
 
 def test_an_open_transaction_is_named_and_its_messages_are_shown_only_on_request(page, server):
@@ -141,7 +118,7 @@ def test_the_daily_work_by_mouse(page, server):
     press(page, "Close")
 
     server.admin("groups", "seek", "billing", "--stream", "orders", "--to", "offset:1")
-    page.get_by_role("link", name="Groups").click()
+    page.locator("header").get_by_role("link", name="Groups").click()
     page.get_by_role("link", name="billing").click()
     press(page, "Move the position")
     press(page, "Preview")
@@ -163,14 +140,7 @@ def test_the_daily_work_by_keyboard(page, server):
     keys = page.keyboard
 
     def reach(role, name):
-        """Presses Tab until this control has the focus."""
-        target = page.get_by_role(role, name=name, exact=True)
-        expect(target).to_be_visible()
-        for _ in range(60):
-            if target.evaluate("it => it === document.activeElement"):
-                return
-            keys.press("Tab")
-        pytest.fail(f"Tab does not reach {name}")
+        Keyboard(page).reach(page.get_by_role(role, name=name, exact=True))
 
     def use(role, name, text=""):
         reach(role, name)
@@ -204,7 +174,7 @@ def test_the_daily_work_by_keyboard(page, server):
     expect(page.get_by_role("heading", name="Streams")).to_be_visible()
 
     server.admin("groups", "seek", "billing", "--stream", "orders", "--to", "offset:1")
-    use("link", "Groups")
+    Keyboard(page).go("Groups")
     use("link", "billing")
     use("button", "Move the position")
     use("textbox", "To: start, end, an offset or a time", "end")
@@ -212,12 +182,18 @@ def test_the_daily_work_by_keyboard(page, server):
     wait_until(lambda: position(server, "billing") == "2", "the new position")
     expect(page.locator("dialog")).to_have_count(0)
     keys.type("?")
-    expect(page.get_by_role("dialog", name="Keys")).to_be_visible()
+    expect(page.get_by_role("dialog", name="Shortcuts")).to_be_visible()
 
 
 def test_markup_is_shown_as_text(page, server):
+    server.create("fields")
     publish(server, PLANTED, key=PLANTED, headers=[(PLANTED, PLANTED)])
     call(server, "JoinConsumerGroup", groupId=PLANTED, consumerId=PLANTED, streams=["weather"])
+    visit(page, server, "stream?stream=weather")
+    expect(cell(page, PLANTED)).to_have_count(3)
+    publish(server, json.dumps({PLANTED: PLANTED}), stream="fields")
+    visit(page, server, "stream?stream=fields")
+    expect(page.get_by_role("region", name="Messages").get_by_text(PLANTED, exact=True)).to_have_count(2)
     visit(page, server, "stream?stream=weather")
     expect(cell(page, PLANTED)).to_have_count(3)
     page.get_by_role("region", name="Messages").get_by_role("button").click()
@@ -225,7 +201,7 @@ def test_markup_is_shown_as_text(page, server):
     visit(page, server, "groups")
     page.get_by_role("link", name=PLANTED).click()
     expect(page.get_by_role("heading", name=PLANTED)).to_be_visible()
-    expect(cell(page, PLANTED)).to_be_visible()
+    expect(page.get_by_role("region", name="Members").get_by_role("cell", name=PLANTED)).to_be_visible()
     expect(page.locator("main img")).to_have_count(0)
 
 
@@ -277,11 +253,12 @@ def test_a_long_search_goes_on_where_it_has_stopped(page, server):
     expect(page.get_by_text("50 found. Searched partition 0 from 100 to 149.")).to_be_visible()
     page.get_by_role("combobox", name="Search").select_option("earliest")
     press(page, "Search")
-    expect(page.get_by_text("100 found. Searched partition 0 from 0 to 99. The stream has more.")).to_be_visible()
-    press(page, "Search on")
-    expect(page.get_by_text("51 found. Searched partition 0 from 100 to 150.")).to_be_visible()
-    press(page, "Go back")
-    expect(page.get_by_text("100 found. Searched partition 0 from 0 to 99.")).to_be_visible()
+    expect(page.get_by_text("50 found. Searched partition 0 from 0 to 49. Newer messages were not")).to_be_visible()
+    for text in ["50 found. Searched partition 0 from 50 to 99.", "from 100 to 149.", "1 found."]:
+        press(page, "Newer messages")
+        expect(page.get_by_text(text)).to_be_visible()
+    press(page, "Older messages")
+    expect(page.get_by_text("50 found. Searched partition 0 from 100 to 149.")).to_be_visible()
     [late] = CLIENT.get(f"{server.url}/console/api/messages?stream=weather&from=150").json()["messages"]
     visit(page, server, 'stream?stream=weather&text="n":7}')
     expect(page.get_by_text("1 found. Searched partition 0 from 0 to 150.")).to_be_visible()
@@ -303,9 +280,10 @@ def test_a_search_ignores_case_and_can_start_a_time_ago(page, server):
 
 def test_a_preview_leaves_a_paused_stream_paused(server):
     change(server, "pause", {"name": "weather"})
-    wish = {"group": "billing", "stream": "weather", "to": "start", "preview": True}
-    assert "is paused" in CLIENT.post(f"{server.url}/console/api/move", json=wish, headers={"Origin": server.url}).text
-    assert CLIENT.get(f"{server.url}/console/api/stream?stream=weather").json()["paused"]
+    url, wish = f"{server.url}/v1/groups/billing/move", {"stream": "weather", "to": "-1h", "preview": True}
+    assert "is paused" in CLIENT.post(url, json=wish).text
+    assert CLIENT.post(url, json=wish | {"to": "start"}).status_code == 200
+    assert CLIENT.get(f"{server.url}/v1/streams/weather").json()["paused"]
 
 
 def test_a_session_is_renewed_up_to_its_end_and_another_token_is_not(new_server):
@@ -331,12 +309,12 @@ def test_a_session_is_renewed_up_to_its_end_and_another_token_is_not(new_server)
 
 
 def test_foreign_pages_are_refused(server):
-    url, body = f"{server.url}/console/api", json.dumps({"name": "weather"})
+    url = f"{server.url}/console/api/v1"
     for headers in [{"Host": "evil.test"}, {"Sec-Fetch-Site": "cross-site"}]:
         assert CLIENT.get(f"{url}/streams", headers=headers).status_code == 403
     right = "application/json"
     for origin, kind in [("http://evil.test", right), ("", right), (server.url, "text/plain")]:
-        answer = CLIENT.post(f"{url}/delete", content=body, headers={"Origin": origin, "Content-Type": kind})
+        answer = CLIENT.delete(f"{url}/streams/weather", headers={"Origin": origin, "Content-Type": kind})
         assert answer.status_code == 403
     assert CLIENT.get(f"{url}/streams").json()["count"] == 1
 
@@ -364,9 +342,12 @@ def test_a_user_logs_in_and_sees_only_what_the_rules_allow(page, new_server):
     expect(page.get_by_text("Subject: weather")).to_be_visible()
     expect(page.get_by_role("button", name="Delete")).to_have_count(0)
     api = f"{server.url}/console/api"
-    assert page.request.post(f"{api}/delete", data={"name": "weather"}, headers={"Origin": server.url}).status == 403
-    for path in ["messages?stream=salaries&from=earliest", "log", "cluster"]:
+    assert page.request.delete(f"{api}/v1/streams/weather", data={}, headers={"Origin": server.url}).status == 403
+    for path in ["messages?stream=salaries&from=earliest", "export?stream=salaries&from=end&format=csv", "log", "cluster", "settings", "users", "backups"]:
         assert page.request.get(f"{api}/{path}").status == 403, path
+
+    for wish in [{"change": "remove_user", "name": "ada"}, {"change": "put_user", "name": "eve", "password": "x", "is_new": True}]:
+        assert page.request.post(f"{api}/access", data=wish, headers={"Origin": server.url}).status == 403
 
     page.get_by_role("link", name="Access").click()
     page.get_by_label("Resource").fill("stream:weather")
@@ -383,7 +364,7 @@ def test_many_streams_make_a_small_page(page, server, full):
     count = 10_000 if full else 250
     with ThreadPoolExecutor(32) as pool:
         streams = ({"name": f"sensor-{number:05}", "partitions": 1, "replicas": 1} for number in range(count))
-        list(pool.map(lambda stream: change(server, "create", stream), streams))
+        list(pool.map(lambda stream: change(server, "v1/streams", stream), streams))
     visit(page, server, "overview")
     expect(page.get_by_text("Health", exact=True)).to_be_visible()
     milliseconds = page.evaluate(
@@ -424,7 +405,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
     server = new_cluster().start().b
     server.admin("streams", "create", "orders", "--partitions", "3")
     server.admin("streams", "create", "payments", "--partitions", "2")
-    change(server, "create", {"name": "weather", "partitions": 1, "replicas": None})
+    change(server, "v1/streams", {"name": "weather", "partitions": 1, "replicas": None})
     for name in ["orders", "weather"]:
         assert len(server.shown("streams", "describe", name)["partitions"][0]["replicas"]) == 3
     for number in range(12):
@@ -442,7 +423,8 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
         "stream?stream=orders": "12 found.",
         "groups": "billing",
         "group?group=billing&protocol=liftbridge": "Reads next",
-        "cluster": "broker started",
+        "cluster": "feature level",
+        "cluster?tab=log": "broker started",
         "access": "No rules.",
         "publish": "Ack policy",
     }
@@ -454,7 +436,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
             expect(page.locator("html")).to_have_attribute("data-theme", scheme)
             assert page.evaluate("axe.run().then((it) => it.violations)") == [], f"{place}, {scheme}"
             if folder := os.environ.get("CONSOLE_PICTURES"):
-                page.screenshot(path=Path(folder) / f"{place.split('?')[0]}-{scheme}.png")
+                page.screenshot(path=Path(folder) / f"{place.replace('?tab=', '-').split('?')[0]}-{scheme}.png")
 
 
 def test_the_page_of_the_cluster_shows_a_link_that_needs_attention(page, server, new_server):

@@ -72,7 +72,7 @@ class Doors:
             return answer.text
         # A browser drops a longer cookie.
         assert all(len(cookie) <= 4096 for cookie in answer.headers.get_list("set-cookie"))
-        answer = self.web.get("/console/api/stream?stream=orders")
+        answer = self.web.get("/console/api/v1/streams/orders")
         return None if answer.status_code == 200 else answer.text
 
     def nats(self, token):

@@ -12,8 +12,8 @@ mod producers;
 mod start;
 
 pub use administration::{
-    AddPartitionsError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError,
-    TrimError,
+    AddPartitionsError, ElectLeaderError, EmptyError, ExplainError, MoveReplicasError, PreferLeaderError,
+    RemoveMemberError, TrimError,
 };
 pub use archive::ArchiveCallError;
 pub use links::LinkError;

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use liftbridge_partition::{TrafficCounts, as_gauge};
@@ -22,6 +23,8 @@ pub(crate) struct Histories {
     pub(crate) traffic: Mutex<TrafficHistory>,
     /// Locked while the lag is measured, so that requests at the same time share one measurement.
     pub(crate) ends: tokio::sync::Mutex<EndHistories>,
+    /// How many measurements have begun.
+    pub(crate) measurement_count: AtomicU64,
     /// The result of the last measurement.
     pub(crate) lags: Mutex<Arc<MeasuredLags>>,
 }
@@ -40,9 +43,16 @@ pub(crate) struct MeasuredLags {
 pub(crate) struct TrafficHistory {
     at: Duration,
     total: TrafficCounts,
-    /// The count and the rate of each stream that has ever got a message.
-    streams: HashMap<StreamId, (u64, f64)>,
+    /// Each stream that has ever got a message.
+    streams: HashMap<StreamId, StreamTraffic>,
     pub(crate) rates: VecDeque<TrafficRates>,
+}
+
+#[derive(Debug, Default)]
+struct StreamTraffic {
+    count: u64,
+    /// Oldest first. Empty if all are zero, so that an idle stream takes no memory.
+    rates: VecDeque<f64>,
 }
 
 impl TrafficHistory {
@@ -60,18 +70,37 @@ impl TrafficHistory {
             messages_out: rate(total.messages_out, before.messages_out),
             bytes_out: rate(total.bytes_out, before.bytes_out),
         });
-        let with_rate = |(id, count)| (id, (count, rate(count, self.streams.get(&id).map_or(0, |(count, _)| *count))));
-        self.streams = streams.into_iter().filter(|(_, count)| *count > 0).map(with_rate).collect();
+        let mut known = std::mem::take(&mut self.streams);
+        for (id, count) in streams.into_iter().filter(|(_, count)| *count > 0) {
+            let StreamTraffic { count: before, mut rates } = known.remove(&id).unwrap_or_default();
+            if rates.len() == RATES_MAX {
+                rates.pop_front();
+            }
+            rates.push_back(rate(count, before));
+            if rates.iter().all(|rate| *rate == 0.0) {
+                rates = VecDeque::new();
+            }
+            self.streams.insert(id, StreamTraffic { count, rates });
+        }
     }
 
     pub(crate) fn rate_of(&self, stream: StreamId) -> f64 {
-        self.streams.get(&stream).map_or(0.0, |(_, rate)| *rate)
+        self.streams.get(&stream).and_then(|it| it.rates.back().copied()).unwrap_or_default()
+    }
+
+    /// One for each entry of [`Self::rates`].
+    pub(crate) fn rates_of(&self, stream: StreamId) -> Vec<f64> {
+        let mut rates = vec![0.0; self.rates.len()];
+        let known = self.streams.get(&stream).into_iter().flat_map(|it| it.rates.iter().rev());
+        rates.iter_mut().rev().zip(known).for_each(|(rate, known)| *rate = *known);
+        rates
     }
 }
 
 /// The ends of the partitions in which groups have positions.
 #[derive(Debug, Default)]
 pub(crate) struct EndHistories {
+    /// When the last measurement has ended.
     pub(crate) measured_at: Option<Duration>,
     pub(crate) partitions: HashMap<(StreamId, PartitionId), EndHistory>,
 }
@@ -162,5 +191,8 @@ mod tests {
         }
         assert_eq!(Vec::from_iter(history.rates.iter().map(|rates| rates.messages_in)), [5.0, 30.0]);
         assert_eq!(history.rate_of(stream), 30.0);
+        assert_eq!([stream, StreamId::new(8)].map(|it| history.rates_of(it)), [[5.0, 30.0], [0.0, 0.0]]);
+        (3..=92).for_each(|step| history.note(at(10 * step), TrafficCounts::default(), vec![(stream, 350)]));
+        assert!(history.streams[&stream].rates.is_empty());
     }
 }

@@ -102,7 +102,7 @@ impl PeerInbox for Inbox {
                     Answer::Unread(())
                 }
                 Call::Standing(it) => Answer::Standing(node.access_standing(it.version_min).await),
-                Call::Report(it) => Answer::Report(Some(broker.admin().report(it.with_use).await)),
+                Call::Report(it) => Answer::Report(Some(Box::new(broker.admin().report(it).await))),
                 Call::Committed(it) => Answer::Committed(node.led_committed(it.0).await),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
                 Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),

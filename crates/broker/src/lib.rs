@@ -97,7 +97,7 @@ pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
-    ElectLeaderError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
+    ElectLeaderError, EmptyError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
     OpenProducerError, PreferLeaderError, RemoveMemberError, StartError, TrimError,
 };
 pub use follow::TransferPace;
@@ -142,13 +142,14 @@ pub use queues::{
 };
 pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
 pub use reports::{
-    CommittedRanges, GroupLag, GroupStream, KafkaGroupSize, RATE_INTERVAL, RELEASE, ServerReport, StreamUse,
-    TrafficRates,
+    CommittedRanges, GroupLag, GroupName, GroupStream, KafkaGroupSize, KeptGroup, PartitionUse, RATE_INTERVAL, RELEASE,
+    ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
 };
 pub use requests::{
-    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
-    MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
-    SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, EmptyStream,
+    GroupReader, MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange,
+    ReplicationFactor, SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition,
+    TrimPoint,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};
@@ -156,11 +157,12 @@ pub use schemas::{ChangeSchemas, Checked, Decoding, Intake, SubjectVersions};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
-pub use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, Record};
+pub use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, Record, empty_means_null, kafka_producer_time};
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
     BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex,
-    PARTITIONS_PER_STREAM_MAX, QUEUES_LEVEL, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX, TRANSACTIONS_LEVEL,
+    PARTITIONS_PER_STREAM_MAX, QUEUES_LEVEL, RaftProgress, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX,
+    TRANSACTIONS_LEVEL,
 };
 // Streams as the cluster has agreed on them.
 pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Queue, Stream as AgreedStream};

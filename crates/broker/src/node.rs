@@ -27,7 +27,7 @@ use crate::keepers::Keepers;
 use crate::link_service::LinkService;
 use crate::peers::calls::AskCommitted;
 use crate::queue_state::LedQueues;
-use crate::reports::CommittedRanges;
+use crate::reports::{CommittedRanges, ShownSetting};
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
 /// How long the lag of groups waits for the newest messages of its partitions, and how many it looks for at a time.
@@ -67,6 +67,8 @@ pub(crate) struct Node {
     pub(crate) access: AccessNews,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
+    /// The settings for its reports; unset in tests and in the simulator.
+    pub(crate) settings: OnceLock<Box<dyn Fn() -> Vec<ShownSetting> + Send + Sync>>,
     pub(crate) shared_tables: Arc<SharedTables>,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
@@ -82,6 +84,11 @@ impl Node {
     /// How many of these offsets takeovers have skipped.
     pub(crate) fn skipped(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
         offsets_in_gaps(self.member.metadata.state().links().gaps(stream, partition), offsets)
+    }
+
+    /// How many of these offsets can have a message.
+    pub(crate) fn count_of(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
+        offsets.end.since(offsets.start).saturating_sub(self.skipped(stream, partition, offsets))
     }
 
     /// Shows the memory for members of groups to operators.

@@ -3,11 +3,40 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use liftbridge_groups::cursors::GroupPlace;
+use liftbridge_groups::view::MemberView;
+use liftbridge_metadata_raft::RaftProgress;
 use liftbridge_queues::Totals;
 use liftbridge_types::{BrokerIncarnation, GroupId, Offset, PartitionId, StreamId, StreamName};
 
 /// The release of this software.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// What a report has besides the state of its server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReportTopic {
+    /// Nothing.
+    Server,
+    /// The use of all streams, and all lags.
+    Streams,
+    /// The partitions of one stream, and the lags in it.
+    Stream(StreamId),
+    /// All groups. Their lags are measured anew, so a client sees the change that it has just made.
+    Groups,
+    /// One group, in the same way.
+    Group(GroupName),
+    /// The server's settings.
+    Settings,
+}
+
+/// Names a group. Kafka's clients and Liftbridge's can each have one with the same id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupName {
+    /// Its id.
+    pub id: String,
+    /// Whether it is a group of Kafka's clients.
+    pub is_kafka: bool,
+}
 
 /// What only one server knows.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,14 +55,68 @@ pub struct ServerReport {
     pub troubles: Vec<String>,
     /// Its setting `schemas.registry`. Empty for a release without schemas.
     pub schema_registry: String,
-    /// Its traffic, one entry for each [`RATE_INTERVAL`], oldest first. This and the rest is sent only on request.
+    /// Its traffic, one entry for each [`RATE_INTERVAL`], oldest first.
     pub rates: Vec<TrafficRates>,
-    /// The streams of which it leads partitions with messages.
+    /// Its log of the metadata. `None` for an older release.
+    pub raft: Option<RaftProgress>,
+    /// The streams of which it leads partitions with messages. This and the rest depends on the [`ReportTopic`].
     pub streams: Vec<StreamUse>,
     /// The lag in each partition for which it keeps a group's position, or would keep it.
     pub lags: Vec<GroupLag>,
     /// The groups of Kafka's clients that it coordinates.
     pub kafka_groups: Vec<KafkaGroupSize>,
+    /// Whether some lags are missing, or have an old end.
+    pub lacks_lags: bool,
+    /// Its part of one stream. `None` for an older release.
+    pub stream: Option<StreamDetails>,
+    /// Its part of one group. `None` for an older release, or if the group's positions cannot be read now.
+    pub group: Option<KeptGroup>,
+    /// Its settings. Empty for an older release.
+    pub settings: Vec<ShownSetting>,
+}
+
+/// What one server knows of a stream.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StreamDetails {
+    /// The partitions that it leads.
+    pub partitions: Vec<PartitionUse>,
+    /// The messages per second that they have appended, one entry for each [`RATE_INTERVAL`], oldest first.
+    pub rates: Vec<f64>,
+}
+
+/// A partition, as its leader knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionUse {
+    /// Its number.
+    pub partition: PartitionId,
+    /// The offsets that readers can get.
+    pub offsets: Range<Offset>,
+    /// How many of them can have a message. Takeovers skip offsets.
+    pub messages: u64,
+    /// The bytes on the leader's disk.
+    pub stored_bytes: u64,
+}
+
+/// What one server keeps of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeptGroup {
+    /// The state of a Kafka group, if the server coordinates it.
+    pub state: Option<String>,
+    /// The members of that group.
+    pub members: Vec<MemberView>,
+    /// The partitions in which the group has a position.
+    pub places: Vec<GroupPlace>,
+}
+
+/// A setting as the running server has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShownSetting {
+    /// Its name.
+    pub name: String,
+    /// Its value. Empty if it is unset, and `***` for a secret.
+    pub value: String,
+    /// `flag`, `variable`, `file` or `default`.
+    pub source: String,
 }
 
 /// A group of Kafka's clients.
@@ -79,6 +162,8 @@ pub struct StreamUse {
     pub stored_bytes: u64,
     /// The messages that they have appended in the last interval, per second.
     pub messages_per_second: f64,
+    /// The number of offsets that readers can get. `None` for an older release.
+    pub messages: Option<u64>,
 }
 
 /// The committed messages of some partitions, as their leader knows them.

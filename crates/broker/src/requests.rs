@@ -93,6 +93,13 @@ pub struct TrimPartition {
     pub before: TrimPoint,
 }
 
+/// Remove all messages of a stream.
+#[derive(Clone, Debug)]
+pub struct EmptyStream {
+    /// Its name.
+    pub name: String,
+}
+
 /// Make a replica the preferred leader: it leads the partition whenever it can.
 #[derive(Clone, Debug)]
 pub struct PreferLeader {

@@ -6,4 +6,4 @@ mod process;
 
 pub use inspector::Inspector;
 pub use metrics_page::{MetricsPage, RecorderInstalled};
-pub use process::{Diagnostics, ShownSetting};
+pub use process::Diagnostics;

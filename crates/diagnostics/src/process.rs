@@ -3,16 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// A setting as the running server has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownSetting {
-    /// Its name.
-    pub name: &'static str,
-    /// Its value. Empty if it is unset, and `***` for a secret.
-    pub value: String,
-    /// `flag`, `variable`, `file` or `default`.
-    pub source: &'static str,
-}
+use liftbridge_broker::ShownSetting;
 
 /// The process around the broker. No answer may contain a message or a secret.
 pub trait Diagnostics: Debug + Send + Sync {

@@ -38,6 +38,7 @@ mod subject_ways;
 mod tests;
 mod transactions;
 mod upkeep;
+mod user_passwords;
 mod visitor;
 
 pub use accounts::{AppliedLimit, Slot};

@@ -3,10 +3,10 @@
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
-    DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches, JoinGroup,
-    LeaveGroup, MoveKafkaGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
-    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance,
-    SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    DeleteStream, ElectLeader, EmptyStream, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches,
+    JoinGroup, LeaveGroup, MoveKafkaGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject,
+    ReleaseNames, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor,
+    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
 use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor};
 
@@ -75,6 +75,7 @@ macro_rules! governed {
 governed! {
     DeleteStream: DeleteStream on |it| &it.name;
     TrimPartition: TrimPartition on |it| &it.stream;
+    EmptyStream: TrimPartition on |it| &it.name;
     PreferLeader: PreferLeader on |it| &it.stream;
     ElectLeader: ElectLeader on |it| &it.stream;
     PauseStream: PauseStream on |it| &it.name;
@@ -286,6 +287,7 @@ changes! {
             format!("partition={} before={}", it.partition, String::from_utf8_lossy(TimeText::from(time).as_bytes()))
         }
     };
+    EmptyStream: |_it| "partition=all before=end".to_owned();
     PreferLeader: |it| format!("partition={} leader={}", it.partition, it.leader);
     ElectLeader: |it| format!("partition={} leader={}", it.partition, it.leader.as_deref().unwrap_or("any"));
     MoveReplicas: |it| {

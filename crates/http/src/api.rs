@@ -18,7 +18,7 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{browsers, login, publish, queues, read, registry};
+use super::{admin, browsers, login, publish, queues, read, registry};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -37,6 +37,8 @@ enum Handler {
     /// `None` = the media type decides.
     Publish(Option<Format>),
     Read,
+    /// With its methods.
+    Admin(&'static [&'static str]),
     Take,
     Settle,
     InfluxWrite(Version),
@@ -66,6 +68,12 @@ const ROUTES: &[Route] = &[
     ("/v1/streams/{stream}/publish/json", Handler::Publish(Some(Format::Json)), &[PUBLISH, ROWS, JSON]),
     ("/v1/streams/{stream}/publish/raw", Handler::Publish(Some(Format::Raw)), &[PUBLISH, RAW]),
     ("/v1/streams/{stream}/messages", Handler::Read, &[READ]),
+    ("/v1/streams", Handler::Admin(&["GET", "POST"]), admin::STREAMS),
+    ("/v1/streams/{stream}", Handler::Admin(&["GET", "PATCH", "DELETE"]), admin::STREAM),
+    ("/v1/streams/{stream}/empty", Handler::Admin(&["POST"]), &[]),
+    ("/v1/groups", Handler::Admin(&["GET"]), admin::GROUPS),
+    ("/v1/groups/{group}", Handler::Admin(&["GET", "DELETE"]), admin::GROUP),
+    ("/v1/groups/{group}/move", Handler::Admin(&["POST"]), admin::MOVE),
     ("/v1/queues/{queue}/take", Handler::Take, &[&["limit", "wait", "values"]]),
     ("/v1/queues/{queue}/settle", Handler::Settle, &[]),
     ("/write", Handler::InfluxWrite(Version::One), &[&["db", "rp", "precision", "consistency"]]),
@@ -84,6 +92,7 @@ impl Handler {
             Self::Publish(_) => &["POST", "HEAD"],
             Self::Read | Self::Description => &["GET"],
             Self::InfluxWrite(_) | Self::Token | Self::Take | Self::Settle => &["POST"],
+            Self::Admin(methods) => methods,
             Self::InfluxPing => &["GET", "HEAD"],
             Self::InfluxQuery => &["GET", "POST"],
         }
@@ -139,6 +148,7 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
             to_its_end(&tasks, turns, async move { influx::write(&api, version, known, &head, body).await }).await
         }
         Handler::Read => Box::pin(read::read(api, known, head)).await,
+        Handler::Admin(_) => Box::pin(admin::answer_for_api(&api, &head, body)).await.into_response(),
         Handler::Take => Box::pin(queues::take(&api, known, &head)).await.into_response(),
         Handler::Settle => Box::pin(queues::settle(&api, known, &head, body)).await.into_response(),
         Handler::InfluxPing => influx::ping(),

@@ -1,21 +1,24 @@
 //! The web console below `/console/`: its files, and the calls that its pages make.
 //!
-//! Every call passes `foreign_pages` and the gate. Answers have 64-bit numbers as text, because a browser would round
-//! them.
+//! Every call passes `foreign_pages` and the gate. The calls below `api/v1/` are those of the HTTP API. The others
+//! have 64-bit numbers as text, because an older browser would round them.
 
 mod access;
+mod backups;
 mod call;
 mod changes;
 mod cluster;
 mod cookies;
+mod export;
 mod foreign_pages;
-mod groups;
 mod links;
+mod live;
+mod message_view;
 mod messages;
+mod partitions;
 mod queues;
 mod schemas;
 mod session;
-mod streams;
 mod transactions;
 
 use std::sync::Arc;
@@ -29,6 +32,7 @@ use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::Gate;
 use liftbridge_pool::{Pool, Purpose};
 
+use super::admin;
 use super::context::Api;
 use super::refusal::{Code, Refusal, json_line};
 use call::Call;
@@ -36,6 +40,10 @@ use call::Call;
 /// How many live views there may be at once.
 const LIVE_VIEWS_MAX: usize = 16;
 const LIVE_VIEWS: Purpose = Purpose { label: "live_views", refusal: "too many live views are open: close one" };
+
+/// How many searches and exports there may be at once.
+const SEARCHES_MAX: usize = 16;
+const SEARCHES: Purpose = Purpose { label: "searches", refusal: "too many searches and exports are running" };
 
 macro_rules! files {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("console/pages/", $name)))),*] };
@@ -52,6 +60,11 @@ const FILES: &[(&str, &str)] = files![
     "overview.js",
     "streams.js",
     "stream.js",
+    "stream_changes.js",
+    "figures.js",
+    "moves.js",
+    "users.js",
+    "backups.js",
     "messages.js",
     "links.js",
     "message.js",
@@ -78,21 +91,29 @@ pub(crate) struct Console {
     api: Api,
     gate: Gate,
     inspector: Arc<Inspector>,
-    is_on_loopback: bool,
     is_encrypted: bool,
     live_views: Pool,
+    searches: Pool,
 }
 
 impl Console {
     pub(crate) fn new(
         ConsoleConfig { hosts }: ConsoleConfig,
         api: Api,
-        (is_on_loopback, is_encrypted): (bool, bool),
+        is_encrypted: bool,
         gate: Gate,
         inspector: Arc<Inspector>,
     ) -> Self {
         let live_views = Pool::of_places(LIVE_VIEWS, LIVE_VIEWS_MAX);
-        Self { hosts, api, gate, inspector, is_on_loopback, is_encrypted, live_views }
+        Self {
+            hosts,
+            api,
+            gate,
+            inspector,
+            is_encrypted,
+            live_views,
+            searches: Pool::of_places(SEARCHES, SEARCHES_MAX),
+        }
     }
 }
 
@@ -123,6 +144,10 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
     let path = head.uri.path().trim_start_matches("/console/");
     let value = match (&head.method, path.strip_prefix("api/")) {
         (&Method::GET, None) => return file(path),
+        (_, Some(name)) if let Some(path) = name.strip_prefix("v1/") => {
+            let caller = Call::new(console, &head).await?.client();
+            return admin::answer(&console.api, &caller, &head, path, body).await;
+        }
         (&Method::POST, Some("login")) => return session::log_in(console, &head, body).await,
         (&Method::POST, Some("renew")) => return session::renew(console, &head, body).await,
         (&Method::POST, Some("logout")) => return Ok(session::log_out(console, &head, body).await),
@@ -134,14 +159,13 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "overview" => cluster::overview(&call).await?,
                 "cluster" => cluster::servers(&call).await?,
                 "log" => cluster::log(&call)?,
-                "streams" => streams::list(&call).await?,
-                "stream" => streams::describe(&call)?,
-                "explain" => streams::explain(&call).await?,
+                "settings" => cluster::settings(&call).await?,
+                "backups" => backups::list(&call).await?,
+                "explain" => partitions::explain(&call).await?,
                 "messages" => messages::search(&call).await?,
-                "live" => return messages::live(&call).await,
+                "export" => return export::export(&call).await,
+                "live" => return live::live(&call).await,
                 "value" => return messages::download(&call).await,
-                "groups" => groups::list(&call).await?,
-                "group" => groups::describe(&call).await?,
                 "queues" => queues::list(&call).await?,
                 "queue" => queues::describe(&call).await?,
                 "dead" => queues::dead_letters(&call).await?,
@@ -150,6 +174,9 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "links" => links::list(&call).await?,
                 "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,
+                "users" => access::users(&call)?,
+                "roles" => access::roles(&call)?,
+                "quotas" => access::quotas(&call)?,
                 "decision" => access::decision(&call)?,
                 _ => return Err(call::unknown()),
             }

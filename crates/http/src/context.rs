@@ -45,6 +45,7 @@ pub(crate) struct Api {
     backend: Arc<SetOnce<Broker>>,
     pub(super) lifetime: Lifetime,
     pub(super) browsers: Browsers,
+    pub(super) is_on_loopback: bool,
     pub(super) message_bytes_max: usize,
     pub(super) bodies: Pool,
     pub(super) whole_reads: Pool,
@@ -62,6 +63,7 @@ impl Api {
         Self {
             backend,
             lifetime,
+            is_on_loopback,
             message_bytes_max,
             bodies: Pool::of_bytes(BODIES, config.body_bytes_max),
             browsers: Browsers::new(config.origins, is_on_loopback),

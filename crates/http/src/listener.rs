@@ -74,7 +74,7 @@ impl HttpListener {
             |config| Api::new(config, message_bytes_max, is_on_loopback, Arc::clone(&bound.backend), lifetime.clone());
         let console = config.console.map(|config| {
             let api = new_api(HttpApiConfig::default());
-            Console::new(config, api, (is_on_loopback, is_encrypted), gate.clone(), Arc::clone(&inspector))
+            Console::new(config, api, is_encrypted, gate.clone(), Arc::clone(&inspector))
         });
         let state = HttpState {
             backend: Arc::clone(&bound.backend),

@@ -21,7 +21,8 @@ impl Parameters {
         let mut names = form_urlencoded::parse(query.unwrap_or_default().as_bytes()).map(|(name, _)| name);
         if let Some(unknown) = names.find(|name| !known.iter().any(|group| group.contains(&&**name))) {
             let known = known.concat().join("`, `");
-            return Err(Refusal::bad_parameter(format!("there is no parameter {}, only `{known}`", quoted(&unknown))));
+            let others = if known.is_empty() { String::new() } else { format!(", only `{known}`") };
+            return Err(Refusal::bad_parameter(format!("there is no parameter {}{others}", quoted(&unknown))));
         }
         Self::parse_ignoring_others(query.unwrap_or_default().as_bytes(), known)
     }

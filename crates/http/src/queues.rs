@@ -64,7 +64,7 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
             format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
         json.extend_from_slice(start.as_bytes());
         let decoding = values.decoding(&caller, route.stream.as_str(), std::slice::from_ref(record)).await;
-        write_message(record, &route.partition_subject, values, decoding.as_ref(), &mut json);
+        write_message(record, &route.partition_subject, values, decoding.and_then(|it| it.decode(record)), &mut json);
         json.push(b'}');
     }
     json.extend_from_slice(format!("],\"lock_ms\":{}}}\n", lock.as_millis()).as_bytes());

@@ -1,14 +1,17 @@
 //! `GET /v1/streams/{stream}/messages`: one URL, read as JSON, as NDJSON, as Server-Sent Events or by WebSocket.
 
-mod backward;
+mod condition;
 mod events;
+mod filter;
 mod item;
+mod merged;
 mod page;
 mod position;
 mod reader;
 mod request;
 mod socket;
 mod source;
+mod window;
 
 pub(crate) use item::{Values, write_message};
 
@@ -22,10 +25,13 @@ use super::parameters::Known;
 pub(super) use request::ReadRequest;
 use request::Way;
 
-pub(super) use backward::{BackwardReader, Taken};
+pub(super) use condition::field;
+pub(super) use filter::{DecodedValue, Filter, Match};
 pub(super) use item::Item;
+pub(super) use merged::MergedReader;
 pub(super) use position::Position;
 pub(super) use reader::Reader;
+pub(super) use window::Direction;
 
 pub(super) async fn read(api: Arc<Api>, known: Known, head: Parts) -> Response {
     let way = Way::of(&head.headers);

@@ -29,6 +29,8 @@ pub(super) enum Code {
     MethodNotAllowed,
     Timeout,
     Duplicate,
+    /// The state of a stream or a group does not allow a change.
+    Conflict,
     WrongOffset,
     TooLarge,
     UnsupportedFormat,
@@ -66,7 +68,7 @@ impl Code {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::Timeout => StatusCode::REQUEST_TIMEOUT,
-            Self::Duplicate => StatusCode::CONFLICT,
+            Self::Duplicate | Self::Conflict => StatusCode::CONFLICT,
             Self::WrongOffset => StatusCode::PRECONDITION_FAILED,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedFormat | Self::UnsupportedEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -170,9 +172,22 @@ impl Refusal {
         Self::new(Code::NotFound, format!("there is no partition {partition}: the stream has {count}, from 0"))
     }
 
+    pub(super) fn no_stream(name: &str) -> Self {
+        Self::new(Code::NotFound, format!("there is no stream {}", quoted(name)))
+    }
+
+    /// The broker has refused an operator's change.
+    pub(super) fn of_change(error: &(impl Classified + ToString)) -> Self {
+        let code = match error.class().kind {
+            ErrorKind::WrongState | ErrorKind::Exists | ErrorKind::Fenced => Code::Conflict,
+            kind => kind.into(),
+        };
+        Self::new(code, error.to_string())
+    }
+
     pub(super) fn of_stream(name: &str, error: &FetchError) -> Self {
         match error {
-            FetchError::NotFound => Self::new(Code::NotFound, format!("there is no stream {}", quoted(name))),
+            FetchError::NotFound => Self::no_stream(name),
             FetchError::Unavailable { reason } => Self::unavailable(reason),
         }
     }

@@ -76,7 +76,7 @@ pub use raft_node::{Ports, SendMessage};
 pub use raft_storage::OpenMetadataError;
 pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
-pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, Standing};
+pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, RaftProgress, Standing};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
     ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, LinkEntry, Linked, LinkedPartition, Links,

@@ -32,6 +32,7 @@ use crate::raft_node::{NodeFailure, NodeOptions, Ports, RaftNode};
 use crate::raft_storage::{OpenMetadataError, OpenedStorage, RaftStorage};
 use crate::scrub::{DamagedFiles, StoredFiles};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
+use crate::standing::RaftProgress;
 use crate::state::Stream;
 use crate::stored_level::StoredLevel;
 pub use options::MetadataOptions;
@@ -170,6 +171,11 @@ impl Metadata {
     /// The present state. No entry is applied while the caller holds the returned guard, so drop it soon.
     pub fn state(&self) -> impl Deref<Target = ClusterState> + '_ {
         self.shared.state.read()
+    }
+
+    /// How far this server's raft log has come.
+    pub fn progress(&self) -> RaftProgress {
+        *self.shared.state.progress.lock()
     }
 
     /// All streams at this moment, and the last entry that this state contains.

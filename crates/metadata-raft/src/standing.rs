@@ -38,3 +38,14 @@ pub struct Standing {
     /// Whether this server is the only member.
     pub alone: bool,
 }
+
+/// How far the raft log of one server has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RaftProgress {
+    /// The number of the newest election that it knows.
+    pub term: u64,
+    /// The index of its last entry.
+    pub last_index: u64,
+    /// The last index that it knows to be committed.
+    pub committed: u64,
+}

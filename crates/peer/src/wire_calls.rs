@@ -260,10 +260,10 @@ impl WireCall for AskStanding {
 
 impl WireCall for AskReport {
     wire! { ReportRequest -> ServerReport;
-        |Self { with_use }| v1::ReportRequest { with_use };
-        |report| report.map(convert::wire_report).unwrap_or_default();
-        |_, wire| Ok(Self { with_use: wire.with_use });
-        |wire| Ok(Some(convert::report(wire)));
+        |call| convert::wire_report_request(call);
+        |report| report.map(|it| convert::wire_report(*it)).unwrap_or_default();
+        |_, wire| Ok(convert::report_request(wire));
+        |wire| Ok(Some(Box::new(convert::report(wire))));
     }
 
     fn of_older_server() -> Option<Self::Answer> {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use liftbridge_broker::RELEASE;
-use liftbridge_diagnostics::{Diagnostics, ShownSetting};
+use liftbridge_broker::ShownSetting;
+use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;

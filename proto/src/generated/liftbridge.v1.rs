@@ -6185,11 +6185,37 @@ pub struct DiagnoseResponse {
     #[prost(string, tag = "4")]
     pub files: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRequest {
     /// Whether the answer has the streams and the groups.
     #[prost(bool, tag = "1")]
     pub with_use: bool,
+    /// The server waits a moment until it has carried out this index of the metadata log.
+    #[prost(uint64, tag = "7")]
+    pub index: u64,
+    /// An older release ignores this, and goes by `with_use`.
+    #[prost(oneof = "report_request::Topic", tags = "2, 3, 4, 5, 6")]
+    pub topic: ::core::option::Option<report_request::Topic>,
+}
+/// Nested message and enum types in `ReportRequest`.
+pub mod report_request {
+    /// An older release ignores this, and goes by `with_use`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Topic {
+        /// The stream with this id, its partitions and its groups.
+        #[prost(uint64, tag = "2")]
+        StreamId(u64),
+        /// All groups, measured anew.
+        #[prost(bool, tag = "3")]
+        Groups(bool),
+        /// One group, measured anew.
+        #[prost(string, tag = "4")]
+        OwnGroup(::prost::alloc::string::String),
+        #[prost(string, tag = "5")]
+        KafkaGroup(::prost::alloc::string::String),
+        #[prost(bool, tag = "6")]
+        Settings(bool),
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerReport {
@@ -6217,6 +6243,61 @@ pub struct ServerReport {
     /// Its setting `schemas.registry`. Empty for a release without schemas.
     #[prost(string, tag = "11")]
     pub schema_registry: ::prost::alloc::string::String,
+    /// Some lags are missing, or have an old end.
+    #[prost(bool, tag = "12")]
+    pub lacks_lags: bool,
+    /// Only for the topic `stream_id`.
+    #[prost(message, optional, tag = "13")]
+    pub stream: ::core::option::Option<StreamDetails>,
+    /// Only for the topic of one group. Absent if the server cannot read its part of the group.
+    #[prost(message, optional, tag = "14")]
+    pub group: ::core::option::Option<KeptGroup>,
+    #[prost(message, repeated, tag = "15")]
+    pub settings: ::prost::alloc::vec::Vec<ShownSetting>,
+    #[prost(message, optional, tag = "16")]
+    pub raft: ::core::option::Option<RaftProgress>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StreamDetails {
+    /// Those that the server leads.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionUse>,
+    /// Messages per second: one number for every 10 seconds, oldest first.
+    #[prost(double, repeated, tag = "2")]
+    pub rates: ::prost::alloc::vec::Vec<f64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionUse {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+    #[prost(uint64, tag = "4")]
+    pub stored_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub messages: u64,
+}
+/// What one server keeps of a group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeptGroup {
+    /// The state and the members of a Kafka group, at its coordinator.
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<GroupMember>,
+    #[prost(message, repeated, tag = "3")]
+    pub places: ::prost::alloc::vec::Vec<GroupPlace>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftProgress {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_index: u64,
+    #[prost(uint64, tag = "3")]
+    pub committed: u64,
 }
 /// A group of Kafka's clients that the server coordinates.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6247,6 +6328,9 @@ pub struct StreamUse {
     pub stored_bytes: u64,
     #[prost(double, tag = "3")]
     pub messages_per_second: f64,
+    /// Absent for an older release.
+    #[prost(uint64, optional, tag = "4")]
+    pub messages: ::core::option::Option<u64>,
 }
 /// A position that the server keeps for a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10265,6 +10349,9 @@ pub struct FetchRequest {
     pub partition: u32,
     #[prost(enumeration = "crate::api::Isolation", tag = "10")]
     pub isolation: i32,
+    /// The most messages for `records`. An older release sends more. Absent: as many as fit.
+    #[prost(uint32, optional, tag = "11")]
+    pub records_max: ::core::option::Option<u32>,
     /// Absent: after the newest message.
     #[prost(oneof = "fetch_request::Start", tags = "4, 5, 6, 7")]
     pub start: ::core::option::Option<fetch_request::Start>,

@@ -40,7 +40,9 @@ pub(crate) fn run(arguments: &OperationsArguments) -> Result<(), Failure> {
 /// Runs the tests of the console, and keeps a picture of each page.
 pub(crate) fn console(arguments: &OperationsArguments) -> Result<(), Failure> {
     let pictures = pytest::folder(SUITE)?.join("pictures");
-    run_command(command(arguments)?.arg("test_console.py").env("CONSOLE_PICTURES", &pictures))?;
+    run_command(
+        command(arguments)?.args(["test_console.py", "test_console_tasks.py"]).env("CONSOLE_PICTURES", &pictures),
+    )?;
     println!("the pictures are in {}", pictures.display());
     Ok(())
 }

@@ -104,9 +104,27 @@ impl Verifier {
         let mut salted = Zeroizing::new(vec![0; hash.length()]);
         let rounds = NonZero::new(iterations).expect("the range begins above zero");
         pbkdf2::derive(hash.algorithms().1, rounds, salt, password.expose().as_bytes(), &mut salted);
-        let client_key = Zeroizing::new(hash.hmac(&salted, b"Client Key"));
-        let (stored_key, server_key) = (hash.digest(&client_key), hash.hmac(&salted, b"Server Key"));
+        Self::with_client_key(hash, &salted, salt, iterations)
+    }
+
+    fn with_client_key(hash: ScramHash, salted: &[u8], salt: &[u8], iterations: u32) -> (Self, Zeroizing<Vec<u8>>) {
+        let client_key = Zeroizing::new(hash.hmac(salted, b"Client Key"));
+        let (stored_key, server_key) = (hash.digest(&client_key), hash.hmac(salted, b"Server Key"));
         (Self { hash, iterations, salt: salt.to_vec(), stored_key, server_key }, client_key)
+    }
+
+    /// The verifier of a password that a client has salted itself, as Kafka's tools do. `None` if a length or the
+    /// number of iterations is not allowed.
+    pub fn of_salted(hash: ScramHash, salted: &[u8], salt: &[u8], iterations: u32) -> Option<Self> {
+        let is_valid = salted.len() == hash.length()
+            && (1..=SALT_BYTES_MAX).contains(&salt.len())
+            && ITERATIONS.contains(&iterations);
+        is_valid.then(|| Self::with_client_key(hash, salted, salt, iterations).0)
+    }
+
+    /// The work for one guess of the password.
+    pub const fn iterations(&self) -> u32 {
+        self.iterations
     }
 
     /// Whether this is the verifier of the password, or of its [prepared](Password::prepared) form. This takes
@@ -154,7 +172,7 @@ impl fmt::Debug for Verifier {
     }
 }
 
-/// The verifiers of one password: at least one, and at most one for each hash function.
+/// The verifiers of one user: at least one, and at most one for each hash function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verifiers(Vec<Verifier>);
 
@@ -162,6 +180,12 @@ impl Verifiers {
     /// The verifiers for both hash functions. `salt` must be random. This takes milliseconds.
     pub fn new(password: &Password, salt: &[u8; SALT_BYTES], iterations: u32) -> Self {
         Self(ScramHash::ALL.map(|hash| Verifier::derive(hash, password, &salt_for(hash, salt), iterations).0).into())
+    }
+
+    /// The verifiers that `of` gives for the hash functions. `None` if it gives none.
+    pub fn of_each(of: impl Fn(ScramHash) -> Option<Verifier>) -> Option<Self> {
+        let own = |hash| of(hash).filter(|verifier| verifier.hash == hash);
+        Some(Self(ScramHash::ALL.into_iter().filter_map(own).collect())).filter(|it| !it.0.is_empty())
     }
 
     /// The verifier for a mechanism.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -17,7 +18,7 @@ use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId};
 use tokio::time::timeout;
 
 use crate::broker::AdminCalls;
-use crate::histories::MeasuredLags;
+use crate::histories::{EndHistories, MeasuredLags};
 use crate::peers::calls::AskGroupStreams;
 use crate::read::KeptPositions;
 use crate::reports::{GroupLag, GroupStream, KafkaGroupSize};
@@ -60,10 +61,26 @@ impl AdminCalls<'_> {
     /// Measures the lag of the groups whose positions are kept here, for the next [`Self::show_metrics`]. If a leader
     /// does not answer, the last known end counts.
     pub async fn measure_group_lags(self) {
-        let (mut histories, clock) = (self.node.histories.ends.lock().await, &self.node.replicas.clock);
-        if histories.measured_at.is_some_and(|at| clock.elapsed().saturating_sub(at) < FRESH_FOR) {
-            return;
+        let (mut histories, now) = (self.node.histories.ends.lock().await, self.node.replicas.clock.elapsed());
+        if histories.measured_at.is_none_or(|at| now.saturating_sub(at) >= FRESH_FOR) {
+            self.measure(&mut histories).await;
         }
+    }
+
+    /// The same, but only a measurement counts that begins after this call. The callers that wait for it share it.
+    pub(super) async fn measure_group_lags_anew(self) {
+        let count = || self.node.histories.measurement_count.load(Ordering::SeqCst);
+        let (before, mut histories) = (count(), self.node.histories.ends.lock().await);
+        if count() == before || histories.measured_at.is_none() {
+            self.measure(&mut histories).await;
+        }
+    }
+
+    async fn measure(self, histories: &mut EndHistories) {
+        // It stays unset if the caller leaves before the end.
+        histories.measured_at = None;
+        self.node.histories.measurement_count.fetch_add(1, Ordering::SeqCst);
+        let clock = &self.node.replicas.clock;
         let Found { positions, kafka_groups, is_partial } = self.find_positions().await;
         let mut slowest: HashMap<(StreamId, PartitionId), Offset> = HashMap::new();
         for position in &positions {

@@ -10,6 +10,7 @@ use thiserror::Error;
 use crate::admin::report::Reported;
 use crate::broker::AdminCalls;
 use crate::errors::LevelNotReached;
+use crate::reports::ReportTopic;
 
 /// Begin or end the maintenance of a server.
 #[derive(Clone, Debug)]
@@ -148,7 +149,7 @@ impl DescribedServers {
 impl AdminCalls<'_> {
     /// Asks every server for its release.
     pub async fn describe_servers(self, request: &Authorized<()>) -> DescribedServers {
-        let reports = self.survey(request, false).await;
+        let reports = self.survey(request, ReportTopic::Server).await;
         DescribedServers::new(&self.node.member.metadata.state(), &reports)
     }
 

@@ -1,32 +1,48 @@
 //! Makes this server's report, and collects those of all servers.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::FEATURE_LEVEL;
 use liftbridge_partition::TrafficCounts;
-use liftbridge_types::BrokerId;
+use liftbridge_types::{BrokerId, StreamId};
 
 use crate::admin::administration::TroubledPage;
 use crate::broker::AdminCalls;
 use crate::node::Node;
 use crate::peers::PeerError;
 use crate::peers::calls::AskReport;
-use crate::reports::{RATE_INTERVAL, RELEASE, ServerReport, StreamUse};
+use crate::reports::{
+    GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse,
+};
 use crate::streams::LocalStream;
 
+/// How long a report waits for a change that the asking server has carried out already.
+const CATCH_UP_PATIENCE: Duration = Duration::from_millis(300);
+
 /// A server's report. `Ok(None)` = it answers, and its release has no reports.
-pub type Reported = Result<Option<ServerReport>, PeerError>;
+pub type Reported = Result<Option<Box<ServerReport>>, PeerError>;
 
 impl AdminCalls<'_> {
-    /// The report of each registered server, by id. `with_use` asks for streams and groups, too. The caller must
-    /// leave out those that its client may not see.
-    pub async fn survey(self, _request: &Authorized<()>, with_use: bool) -> Vec<(BrokerId, Reported)> {
-        let member = &self.node.member;
-        let ids: Vec<BrokerId> = member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
-        let ask = async |id: BrokerId| (id.clone(), member.ask(&id, AskReport { with_use }).await);
+    /// The report of each registered server, by id. A server that the cluster does not hear from is asked only for
+    /// its state, because it leads nothing. The caller must leave out what its client may not see.
+    pub async fn survey(self, _request: &Authorized<()>, topic: ReportTopic) -> Vec<(BrokerId, Reported)> {
+        let (member, asks_all) = (&self.node.member, topic == ReportTopic::Server);
+        let ids: Vec<BrokerId> = {
+            let state = member.metadata.state();
+            let asked = state.brokers().iter().filter(|(id, broker)| asks_all || !broker.fenced || **id == member.id);
+            asked.map(|(id, _)| id.clone()).collect()
+        };
+        let question = AskReport { topic, index: member.agreement.carried_out() };
+        let ask = async |id: BrokerId| (id.clone(), member.ask(&id, question.clone()).await);
         join_all(ids.into_iter().map(ask)).await
+    }
+
+    /// Gives the broker the settings for its reports. Only the program around it knows them.
+    pub fn report_settings(self, settings: impl Fn() -> Vec<ShownSetting> + Send + Sync + 'static) {
+        self.node.settings.get_or_init(|| Box::new(settings));
     }
 
     /// Measures the rates of traffic until the broker is gone. Without this, reports have none.
@@ -49,8 +65,8 @@ impl AdminCalls<'_> {
 }
 
 impl AdminCalls<'_> {
-    pub(crate) async fn report(self, with_use: bool) -> ServerReport {
-        let Node { member, replicas, histories, .. } = &**self.node;
+    pub(crate) async fn report(self, AskReport { topic, index }: AskReport) -> ServerReport {
+        let Node { member, replicas, histories, settings, .. } = &**self.node;
         let mut report = ServerReport {
             release: RELEASE.to_owned(),
             feature_level_max: FEATURE_LEVEL,
@@ -60,22 +76,75 @@ impl AdminCalls<'_> {
             troubles: self.troubles(),
             schema_registry: self.node.schemas.config.source.name().to_owned(),
             rates: histories.traffic.lock().rates.iter().copied().collect(),
+            raft: Some(member.metadata.progress()),
             ..ServerReport::default()
         };
-        if with_use {
-            self.measure_group_lags().await;
-            let measured = Arc::clone(&histories.lags.lock());
-            (report.lags, report.kafka_groups) = (measured.lags.clone(), measured.kafka_groups.clone());
-            let traffic = histories.traffic.lock();
-            let of_stream = |stream: Arc<LocalStream>| {
-                let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
-                let stored_bytes = led.map(|replica| replica.published_state().stored_bytes()).sum();
-                let messages_per_second = traffic.rate_of(stream.id);
-                (stored_bytes > 0).then(|| StreamUse { stream: stream.name.clone(), stored_bytes, messages_per_second })
-            };
-            report.streams = replicas.streams.all().into_iter().filter_map(of_stream).collect();
+        if topic != ReportTopic::Server {
+            member.agreement.catch_up_to(index, CATCH_UP_PATIENCE).await;
+        }
+        match topic {
+            ReportTopic::Server => {}
+            ReportTopic::Settings => report.settings = settings.get().map(|shown| shown()).unwrap_or_default(),
+            ReportTopic::Streams => {
+                self.measure_group_lags().await;
+                self.add_all_lags(&mut report);
+                report.streams = replicas.streams.all().iter().filter_map(|stream| self.use_of(stream)).collect();
+            }
+            ReportTopic::Stream(id) => {
+                (report.stream, ()) =
+                    tokio::join!(async { Some(self.details_of(id).await) }, self.measure_group_lags());
+                let name = replicas.streams.get_by_id(id).map(|stream| stream.name.clone());
+                self.add_lags(&mut report, |lag| Some(&lag.stream) == name.as_ref());
+            }
+            ReportTopic::Groups => {
+                self.measure_group_lags_anew().await;
+                self.add_all_lags(&mut report);
+            }
+            ReportTopic::Group(name) => {
+                (report.group, ()) = tokio::join!(self.kept_group(&name), self.measure_group_lags_anew());
+                self.add_lags(&mut report, |lag| lag.group == name.id && lag.is_kafka == name.is_kafka);
+            }
         }
         report
+    }
+
+    fn add_all_lags(self, report: &mut ServerReport) {
+        report.kafka_groups = self.node.histories.lags.lock().kafka_groups.clone();
+        self.add_lags(report, |_| true);
+    }
+
+    fn add_lags(self, report: &mut ServerReport, is_wanted: impl Fn(&GroupLag) -> bool) {
+        let measured = Arc::clone(&self.node.histories.lags.lock());
+        report.lags = measured.lags.iter().filter(|lag| is_wanted(lag)).cloned().collect();
+        report.lacks_lags = measured.is_partial || !self.has_keepers_of_positions();
+    }
+
+    /// `None` if the partitions that are led here have nothing.
+    fn use_of(self, stream: &LocalStream) -> Option<StreamUse> {
+        let (mut stored_bytes, mut messages) = (0, 0_u64);
+        for replica in stream.partitions.iter().filter_map(|partition| partition.leading_replica()) {
+            let status = replica.status();
+            let offsets = status.log_start..status.visible_end();
+            stored_bytes += replica.published_state().stored_bytes();
+            messages =
+                messages.saturating_add(self.node.count_of(stream.name.as_str(), replica.route().partition, &offsets));
+        }
+        let (messages_per_second, is_used) = (self.node.histories.traffic.lock().rate_of(stream.id), stored_bytes > 0);
+        let found =
+            StreamUse { stream: stream.name.clone(), stored_bytes, messages_per_second, messages: Some(messages) };
+        (is_used || messages > 0).then_some(found)
+    }
+
+    async fn details_of(self, id: StreamId) -> StreamDetails {
+        let Some(stream) = self.node.replicas.streams.get_by_id(id) else { return StreamDetails::default() };
+        let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
+        let ranges = self.node.led_committed(led.map(|replica| (id, replica.route().partition)).collect()).await;
+        let partitions = ranges.into_iter().filter_map(|((_, partition), offsets)| {
+            let stored_bytes = stream.partition(partition)?.replica()?.published_state().stored_bytes();
+            let messages = self.node.count_of(stream.name.as_str(), partition, &offsets);
+            Some(PartitionUse { partition, offsets, messages, stored_bytes })
+        });
+        StreamDetails { partitions: partitions.collect(), rates: self.node.histories.traffic.lock().rates_of(id) }
     }
 
     fn troubles(self) -> Vec<String> {

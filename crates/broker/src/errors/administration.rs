@@ -258,3 +258,29 @@ fn listed(ids: &[BrokerId]) -> String {
 fn at(address: Option<&str>) -> String {
     address.map(|address| format!(" at {address}")).unwrap_or_default()
 }
+
+/// A stream was not emptied.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum EmptyError {
+    /// There is no such stream.
+    #[error("there is no such stream")]
+    NotFound,
+    /// The servers keep their own state in it.
+    #[error("this stream belongs to the servers")]
+    Reserved,
+    /// The end of a partition is not known.
+    #[error("partition {partition} has no leader that answers, so nothing was removed")]
+    NoLeader {
+        /// The first such partition.
+        partition: liftbridge_types::PartitionId,
+    },
+    /// The cluster cannot decide at the moment. Some partitions may be empty.
+    #[error(transparent)]
+    Metadata(MetadataUnavailable),
+}
+
+classes!(EmptyError, metadata Metadata {
+    Self::NotFound => NotFound.because("no-stream"),
+    Self::Reserved => Invalid.because("reserved"),
+    Self::NoLeader { .. } => Unavailable.because("no-leader"),
+});

@@ -22,7 +22,7 @@ use liftbridge_transactions::{
 use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId};
 
 use crate::access_follower::AccessStanding;
-use crate::reports::{CommittedRanges, GroupStream, ServerReport};
+use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
 use crate::requests::{Fetch, FetchError, Fetched};
 
 /// How long a change of rules waits for the other servers to use it.
@@ -79,10 +79,12 @@ pub struct AskStanding {
 }
 
 /// Asks a server for its report. The answer is `None` if its release has no reports.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct AskReport {
-    /// Whether the report lists streams and groups, too.
-    pub with_use: bool,
+    /// What the report has besides the server's state.
+    pub topic: ReportTopic,
+    /// The server waits a moment until it has carried out this change of the metadata.
+    pub index: LogIndex,
 }
 
 /// Asks a server for the committed messages of those of these partitions that it leads.
@@ -212,7 +214,7 @@ calls! {
     Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.patience;
     Unread(UnreadPartitions) -> (), |_| MOMENT;
     Standing(AskStanding) -> AccessStanding, |_| ACCESS_PATIENCE;
-    Report(AskReport) -> Option<ServerReport>, |_| SURVEY;
+    Report(AskReport) -> Option<Box<ServerReport>>, |_| SURVEY;
     Committed(AskCommitted) -> CommittedRanges, |_| SURVEY;
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
     // The groups are loaded first, and then the offsets are committed.

@@ -123,7 +123,8 @@ impl ReadCalls<'_> {
         let mut fetched = Fetched { start, next: start, ..Fetched::default() };
         let done = match goal {
             FetchGoal::Position => Ok(()),
-            FetchGoal::Records => read(reader, &mut fetched).await,
+            FetchGoal::Records => read(reader, &mut fetched, RECORDS_TARGET).await,
+            FetchGoal::Few(count) => read_few(reader, &mut fetched, (count as usize).clamp(1, RECORDS_TARGET)).await,
             FetchGoal::Wait(wait) => {
                 tokio::time::timeout(wait.min(WAIT_MAX), reader.committed()).await.unwrap_or(Ok(()))
             }
@@ -133,10 +134,17 @@ impl ReadCalls<'_> {
     }
 }
 
+async fn read_few(reader: &mut Subscription, fetched: &mut Fetched, count_max: usize) -> Result<(), SubscriptionEnd> {
+    read(reader, fetched, count_max).await?;
+    fetched.next = fetched.records.get(count_max).map_or(fetched.next, |record| record.offset);
+    fetched.records.truncate(count_max);
+    Ok(())
+}
+
 /// Adds committed records to `fetched`. Removed or damaged offsets are only ever at its start.
-async fn read(reader: &mut Subscription, fetched: &mut Fetched) -> Result<(), SubscriptionEnd> {
+async fn read(reader: &mut Subscription, fetched: &mut Fetched, count_target: usize) -> Result<(), SubscriptionEnd> {
     let mut bytes = 0;
-    while bytes < BYTES_TARGET && fetched.records.len() < RECORDS_TARGET {
+    while bytes < BYTES_TARGET && fetched.records.len() < count_target {
         let delivery = match reader.next_committed().await {
             Ok(delivery) => delivery,
             Err(SubscriptionEnd::ReadonlyEnd) => Vec::new(),

@@ -59,6 +59,8 @@ pub enum FetchGoal {
     Position,
     /// Read some committed records, if there are any. There are none while they are on their way from the archive.
     Records,
+    /// The same, but at most this many, and at least one.
+    Few(u32),
     /// Wait at most this long until something is committed at or after the start, and has come from the archive.
     Wait(Duration),
 }

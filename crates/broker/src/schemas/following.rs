@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::LogIndex;
 use liftbridge_metadata_raft::Stream;
 use liftbridge_partition::{Isolation, StartPosition};
 use liftbridge_schemas::{Code, RegistryError};
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::broker::{Broker, SchemaCalls};
 use crate::node::Node;
 use crate::peers::calls::AskReport;
+use crate::reports::ReportTopic;
 use crate::requests::{Fetch, FetchGoal, Fetched};
 use crate::schema_state::{Followed, MEMORY, RegistrySource, Round};
 use crate::streams::definition_of;
@@ -124,7 +126,8 @@ impl SchemaCalls<'_> {
         if !matches!(state.config.source, RegistrySource::Internal) {
             let (member, own) = (&self.node.member, state.config.source.name());
             let ids = Vec::from_iter(member.metadata.state().brokers().iter().map(|(id, _)| id.clone()));
-            let reports = join_all(ids.iter().map(|id| member.ask(id, AskReport { with_use: false }))).await;
+            let question = AskReport { topic: ReportTopic::Server, index: LogIndex::default() };
+            let reports = join_all(ids.iter().map(|id| member.ask(id, question.clone()))).await;
             let mut sources = ids.iter().zip(reports).filter_map(|(id, it)| Some((id, it.ok()??.schema_registry)));
             let other = sources.find(|(_, source)| !source.is_empty() && source != own);
             *state.disagreement.lock() =

@@ -163,6 +163,7 @@ pub(crate) async fn begin_node(
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
+        settings: OnceLock::new(),
         histories: Histories::default(),
         shared_tables,
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),

@@ -6,11 +6,12 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::request::Parts;
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{Broker, ServerReport};
+use liftbridge_broker::Broker;
 use liftbridge_gate::{Caller, Need};
 use serde::de::DeserializeOwned;
 
 use super::Console;
+use crate::context;
 use crate::login::Asker;
 use crate::refusal::{Code, Refusal};
 
@@ -31,7 +32,7 @@ pub(super) struct Call<'a> {
 impl<'a> Call<'a> {
     pub(super) async fn new(console: &'a Console, head: &'a Parts) -> Result<Self, Refusal> {
         let client = console.api.caller(&Asker::of(head)).await?;
-        if !console.is_on_loopback && client.gate.identity().is_anonymous() {
+        if !console.api.is_on_loopback && client.gate.identity().is_anonymous() {
             let error =
                 "the console is not on loopback, so it needs a login: add a user with `liftbridge-admin users add`";
             return Err(Refusal::new(Code::Unauthorized, error));
@@ -59,17 +60,9 @@ impl<'a> Call<'a> {
         Ok(self.caller.ask(Need::on_cluster(action))?)
     }
 
-    /// The reports of the servers that answer, and a line about each of the others.
-    pub(super) async fn reports(&self, question: &Authorized<()>) -> (Vec<ServerReport>, Vec<String>) {
-        let (mut reports, mut missing) = (Vec::new(), Vec::new());
-        for (id, reported) in self.broker.admin().survey(question, true).await {
-            match reported {
-                Ok(Some(report)) => reports.push(report),
-                Ok(None) => missing.push(format!("Server {id} is too old for this. Its figures are missing.")),
-                Err(_) => missing.push(format!("Server {id} does not answer. Its figures are missing.")),
-            }
-        }
-        (reports, missing)
+    /// The client, as the routes of the API take it.
+    pub(super) fn client(&self) -> context::Caller {
+        context::Caller { broker: self.broker.clone(), gate: self.caller.clone() }
     }
 }
 
@@ -90,9 +83,4 @@ pub(super) fn unknown() -> Refusal {
 /// A refusal with the text of an error. A page only shows it.
 pub(super) fn failed(error: impl ToString) -> Refusal {
     Refusal::bad_parameter(error.to_string())
-}
-
-/// Whether the name contains `wanted`, whatever the case of their letters.
-pub(super) fn is_found(name: &str, wanted: &str) -> bool {
-    wanted.is_empty() || name.to_lowercase().contains(&wanted.to_lowercase())
 }

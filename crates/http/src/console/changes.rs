@@ -7,36 +7,23 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{
-    CreateStream, CreateStreamError, DeleteStream, PauseStream, Publish, PublishError, PublishReply, ReplicationFactor,
-    SetMaintenance, SetStreamReadonly,
-};
+use liftbridge_broker::{PauseStream, Publish, PublishError, PublishReply, SetMaintenance};
 use liftbridge_gate::Need;
-use liftbridge_types::{AckPolicy, Header, Message, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Header, Message};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::call::{Call, failed, read, unknown};
-use super::{groups, queues};
+use super::{access, backups, queues};
 use crate::publish::partition_of_key;
 use crate::refusal::Refusal;
 
 /// The most bytes of a request, besides its message.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const ACK_PATIENCE: Duration = Duration::from_secs(10);
-/// With three replicas, a stream works on and loses nothing when one server fails.
-const REPLICAS_DEFAULT: u32 = 3;
 
-#[derive(Deserialize)]
-struct NewStream {
-    name: String,
-    partitions: u32,
-    /// `None` = three, or every server of a smaller cluster.
-    replicas: Option<u32>,
-}
-
-/// A stream or a server, and the state that it should get.
+/// A stream, a server, a queue or a backup, and the state that it should get.
 #[derive(Deserialize)]
 struct Switch {
     name: String,
@@ -57,54 +44,23 @@ struct Written {
 pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Value, Refusal> {
     match name {
         "publish" => return publish(call, body).await,
-        "move" => return groups::move_group(call, read(body, REQUEST_BYTES_MAX).await?).await,
         "replay" => return queues::replay(call, read(body, REQUEST_BYTES_MAX).await?).await,
-        "create" => create(call, read(body, REQUEST_BYTES_MAX).await?).await?,
+        "move-queue" => return queues::move_queue(call, read(body, REQUEST_BYTES_MAX).await?).await,
+        "access" => return access::change(call, read(body, REQUEST_BYTES_MAX).await?).await,
         _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
     }
     Ok(json!({}))
 }
 
-async fn create(call: &Call<'_>, NewStream { name, partitions, replicas }: NewStream) -> Result<(), Refusal> {
+async fn switch(call: &Call<'_>, what: &str, Switch { name, on }: Switch) -> Result<(), Refusal> {
     let Call { broker, caller, .. } = call;
-    // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
-    // it is the whole cluster.
-    let is_alone =
-        || call.ask(Action::FetchMetadata).is_ok_and(|question| broker.admin().describe_brokers(&question).len() == 1);
-    let mut count = replicas.unwrap_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT });
-    loop {
-        let create = CreateStream {
-            name: StreamName::new(&name).map_err(failed)?,
-            subject: Subject::new(&name).map_err(failed)?,
-            group: None,
-            partitions,
-            replication_factor: ReplicationFactor::Count(count),
-            overrides: SettingOverrides::default(),
-        };
-        match caller.change(create, |it| broker.streams().create_stream(it)).await? {
-            Err(CreateStreamError::TooManyReplicas { .. }) if replicas.is_none() && count > 1 => count -= 1,
-            created => return created.map(drop).map_err(failed),
-        }
-    }
-}
-
-async fn switch(
-    Call { broker, caller, .. }: &Call<'_>,
-    what: &str,
-    Switch { name, on }: Switch,
-) -> Result<(), Refusal> {
-    let partitions = Vec::new();
     match what {
-        "delete" => {
-            caller.change(DeleteStream { name }, |it| broker.streams().delete_stream(it)).await?.map_err(failed)
-        }
+        "backup" => backups::create(call, &name).await,
+        "delete-backup" => backups::delete(call, &name).await,
+        "delete-queue" => Ok(caller.remove_queue(broker, &name).await?),
         "pause" => {
-            let pause = PauseStream { name, partitions, resume_all: false };
+            let pause = PauseStream { name, partitions: Vec::new(), resume_all: false };
             caller.change(pause, |it| broker.streams().pause_stream(it)).await?.map_err(failed)
-        }
-        "readonly" => {
-            let set = SetStreamReadonly { name, partitions, readonly: on };
-            caller.change(set, |it| broker.streams().set_stream_readonly(it)).await?.map_err(failed)
         }
         "maintenance" => {
             let set = SetMaintenance { server: name, is_on: on };

@@ -1,16 +1,17 @@
-//! The overview, the servers and the log.
+//! The overview, the servers, their settings and the log.
 
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    ClusterDescription, MemberDescription, MemberState, RATE_INTERVAL, Reported, ServerReport, TrafficRates,
+    ClusterDescription, MemberDescription, MemberState, RATE_INTERVAL, ReportTopic, Reported, TrafficRates,
     TroubledPage, TroubledPartition, WARNING_PREFIX,
 };
 use liftbridge_types::BrokerId;
 use serde_json::{Value, json};
 
 use super::call::Call;
+use crate::admin::{Survey, summed};
 use crate::refusal::Refusal;
 
 /// How many partitions in trouble the overview names.
@@ -20,7 +21,7 @@ const LOG_LINES: usize = 500;
 
 async fn survey(call: &Call<'_>) -> Result<(ClusterDescription, Vec<(BrokerId, Reported)>), Refusal> {
     let (question, page) = (call.ask(Action::ClusterStatus)?, TroubledPage { skipped: 0, count_max: WORST_COUNT });
-    let reports = call.broker.admin().survey(&question, false).await;
+    let reports = call.broker.admin().survey(&question, ReportTopic::Server).await;
     Ok((
         call.broker.admin().describe_cluster(&question, page, |name| call.caller.sees(Resource::stream(name))),
         reports,
@@ -57,8 +58,8 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     } else {
         "degraded"
     };
-    let rates = summed(reports.iter().filter_map(|(_, reported)| reported.as_ref().ok()?.as_ref()));
-    let series = |of: fn(&TrafficRates) -> f64| Vec::from_iter(rates.iter().map(of));
+    let answers = || reports.iter().filter_map(|(_, reported)| reported.as_ref().ok());
+    let series = |of: fn(&TrafficRates) -> f64| summed(answers().flatten().map(|report| report.rates.iter().map(of)));
     let worst = |it: &TroubledPartition| {
         let trouble = if it.trouble.is_leaderless {
             "no leader".to_owned()
@@ -72,6 +73,7 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
         "reasons": reasons,
         "warnings": warnings,
         "servers": cluster.members.len(),
+        "answering": answers().count(),
         "streams": counts.streams,
         "partitions": counts.partitions,
         "worst": Vec::from_iter(cluster.troubled.iter().map(worst)),
@@ -81,21 +83,6 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
         "messages_out": series(|it| it.messages_out),
         "bytes_out": series(|it| it.bytes_out),
     }))
-}
-
-/// The rates of all servers together, newest first.
-fn summed<'a>(reports: impl Iterator<Item = &'a ServerReport>) -> Vec<TrafficRates> {
-    let mut sums = Vec::new();
-    for report in reports {
-        sums.resize(sums.len().max(report.rates.len()), TrafficRates::default());
-        for (sum, rates) in sums.iter_mut().zip(report.rates.iter().rev()) {
-            sum.messages_in += rates.messages_in;
-            sum.bytes_in += rates.bytes_in;
-            sum.messages_out += rates.messages_out;
-            sum.bytes_out += rates.bytes_out;
-        }
-    }
-    sums
 }
 
 pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
@@ -126,6 +113,18 @@ pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
         })
     };
     Ok(json!({ "level": cluster.feature_level, "servers": Vec::from_iter(cluster.members.iter().map(server)) }))
+}
+
+/// The settings of each server. They have no secrets.
+pub(super) async fn settings(call: &Call<'_>) -> Result<Value, Refusal> {
+    let Survey { reports, missing, .. } =
+        Survey::take(&call.broker, &call.ask(Action::Diagnose)?, ReportTopic::Settings).await;
+    let servers = reports.into_iter().filter(|(_, report)| !report.settings.is_empty()).map(|(id, report)| {
+        let settings =
+            report.settings.into_iter().map(|it| (it.name, json!({ "value": it.value, "source": it.source })));
+        json!({ "id": id.as_str(), "settings": settings.collect::<Value>() })
+    });
+    Ok(json!({ "servers": Vec::from_iter(servers), "missing": missing }))
 }
 
 /// The newest lines of this server's log.

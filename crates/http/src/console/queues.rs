@@ -1,16 +1,18 @@
-//! Queues, their dead letters, and the replay of those.
+//! Queues, their moves, their dead letters, and the replay of those.
 
 use futures_util::{StreamExt as _, stream};
 use liftbridge_broker::{
-    DeadLetterFilter, DeadLetterPlace, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay,
-    named_streams,
+    DeadLetterFilter, DeadLetterPlace, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay, SeekQueue,
+    SeekTo, named_streams,
 };
 use liftbridge_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::call::{Call, ROWS_MAX, failed, is_found};
-use super::messages::view;
+use super::call::{Call, ROWS_MAX, failed};
+use super::message_view::view;
+use crate::admin::{Target, is_found, targets};
+use crate::read::Match;
 use crate::refusal::Refusal;
 
 /// How many queues of a list are described at once.
@@ -86,6 +88,25 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     }))
 }
 
+/// Moves a queue without members, as a group is moved.
+pub(super) async fn move_queue(call: &Call<'_>, target: Target) -> Result<Value, Refusal> {
+    let Call { broker, caller, .. } = call;
+    let DescribedQueue { queue, partitions, .. } = caller.describe_queue(broker, call.text("queue")).await?;
+    broker.queues().check_no_members(&queue).await?;
+    let own = Vec::from_iter(partitions.iter().filter(|it| it.stream.as_str() == target.stream).map(|it| &it.progress));
+    if own.is_empty() {
+        return Err(failed("the queue does not read this stream"));
+    }
+    let targets = targets(&call.client(), &target).await?;
+    let answer = targets.shown(&own.iter().map(|it| (it.head.id.place.partition, it.oldest)).collect());
+    if !target.preview {
+        let places = own.iter().map(|it| it.head.id.place);
+        let to = SeekTo::Offsets(places.filter_map(|it| Some((it, *targets.offsets.get(&it.partition)?))).collect());
+        caller.seek_queue(broker, SeekQueue { queue, stream: Some(target.stream), partition: None, to }).await?;
+    }
+    Ok(answer)
+}
+
 /// The oldest dead letters that wait for a replay.
 pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
     let (mut letters, mut next) = (Vec::new(), Some(DeadLetterPlace::default()));
@@ -104,7 +125,7 @@ pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
 fn letter(FoundLetter { route, record, letter, .. }: &FoundLetter) -> Value {
     let origin = &letter.origin;
     json!({
-        "message": view(route.partition.get(), record),
+        "message": view(route.partition.get(), &Match::plain(record.clone())),
         "stream": origin.stream,
         "partition": origin.partition.get(),
         "offset": origin.offset.to_string(),

@@ -82,7 +82,16 @@ fn with_cookie(console: &Console, head: &Parts, token: &str, age_max: Duration) 
 
 /// The client, and what it may do on the cluster.
 pub(super) fn describe(Call { console, head, broker, caller, .. }: &Call<'_>) -> Value {
-    let actions = [Action::ClusterStatus, Action::Diagnose, Action::MaintainCluster];
+    let actions = [
+        Action::ClusterStatus,
+        Action::Diagnose,
+        Action::MaintainCluster,
+        Action::ManageArchive,
+        Action::ViewAccess,
+        Action::ManageAccess,
+        Action::ManageUsers,
+        Action::ManageQuotas,
+    ];
     let may: Vec<_> =
         actions.into_iter().filter(|action| caller.may(Need::on_cluster(*action))).map(Action::name).collect();
     let name = Some(caller.identity()).filter(|identity| !identity.is_anonymous()).map(|identity| &*identity.name);

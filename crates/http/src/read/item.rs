@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_broker::{Decoding, Record};
 use liftbridge_ingest_formats::write_json_text;
+use liftbridge_schemas::Decoded;
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, TimeText};
 use serde::de::IgnoredAny;
 
@@ -83,7 +84,9 @@ impl ItemWriter {
         let (partition, subject) = &self.partitions[index];
         write_number(br#"{"partition":"#, partition.get().into(), json);
         match item {
-            Item::Message(record) => write_message(record, subject, self.values, decoding, json),
+            Item::Message(record) => {
+                write_message(record, subject, self.values, decoding.and_then(|it| it.decode(record)), json);
+            }
             Item::Gap(Gap { from, to, reason }) => {
                 write_number(br#","from":"#, from.get(), json);
                 write_number(br#","to":"#, to.get(), json);
@@ -104,7 +107,7 @@ pub(crate) fn write_message(
     record: &Record,
     own_subject: &Subject,
     values: Values,
-    decoding: Option<&Decoding>,
+    decoded: Option<Result<Decoded, String>>,
     json: &mut Vec<u8>,
 ) {
     write_number(br#","offset":"#, record.offset.get(), json);
@@ -113,7 +116,7 @@ pub(crate) fn write_message(
         Some(key) => write_bytes("key", key, json),
         None => json.extend_from_slice(br#","key":null"#),
     }
-    match decoding.and_then(|decoding| decoding.decode(record)) {
+    match decoded {
         Some(Ok(decoded)) => {
             write_json(decoded.json.as_bytes(), json);
             json.extend_from_slice(br#","schema_id":"#);

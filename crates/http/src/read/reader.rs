@@ -65,6 +65,9 @@ impl Reader {
     /// Finds the start in each partition.
     pub(crate) async fn open(api: &Api, request: &ReadRequest) -> Result<Self, Refusal> {
         let Admitted { source, partitions, slot } = Source::open(api, request).await?;
+        if partitions.len() > 1 && matches!(request.start, Start::At(StartPosition::Offset(_))) {
+            return Err(Refusal::bad_parameter("an offset in `from` needs `partition`"));
+        }
         let refused = source.caller.gate.until_refused(&Need::on(Action::Subscribe, &request.stream)).fuse();
         let created_at = source.stream.created_at;
         let writer = ItemWriter::new(&source.stream.subject, partitions.clone(), request.values);
@@ -102,7 +105,7 @@ impl Reader {
     }
 
     /// Makes the read end at the present end of each partition, however fast it grows.
-    pub(crate) fn stop_at_present_end(&mut self) {
+    pub(super) fn stop_at_present_end(&mut self) {
         self.ends = Some(BTreeMap::new());
     }
 

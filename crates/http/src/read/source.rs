@@ -11,7 +11,7 @@ use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
 use super::position::PARTITIONS_MAX;
-use super::request::{ReadRequest, Start};
+use super::request::ReadRequest;
 use crate::context::{Api, Caller};
 use crate::refusal::{Code, Refusal};
 
@@ -51,18 +51,15 @@ impl Source {
         let slot = caller.gate.open_subscription()?;
         caller.wait_for_turn(Limit::Fetch).await?;
         let count = stream.partition_count;
-        let partitions = match (request.partition, &request.start) {
-            (Some(partition), _) if partition >= count => return Err(Refusal::no_partition(partition, count)),
-            (Some(partition), _) => partition..partition + 1,
-            (None, Start::At(StartPosition::Offset(_))) if count > 1 => {
-                return Err(Refusal::bad_parameter("an offset in `from` needs `partition`"));
-            }
-            (None, _) if count > PARTITIONS_MAX => {
+        let partitions = match request.partition {
+            Some(partition) if partition >= count => return Err(Refusal::no_partition(partition, count)),
+            Some(partition) => partition..partition + 1,
+            None if count > PARTITIONS_MAX => {
                 return Err(Refusal::bad_parameter(format!(
                     "the stream has more than {PARTITIONS_MAX} partitions: name one with `partition`"
                 )));
             }
-            (None, _) => 0..count,
+            None => 0..count,
         };
         Ok(Admitted { source: Arc::new(Self { caller, stream, isolation: request.isolation }), partitions, slot })
     }

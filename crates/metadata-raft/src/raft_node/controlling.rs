@@ -14,7 +14,7 @@ use crate::controller::{Duty, next_feature_level};
 use crate::node_id::RaftId;
 use crate::proposal::Unavailable;
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
-use crate::standing::{ControllerAddress, Part, Standing};
+use crate::standing::{ControllerAddress, Part, RaftProgress, Standing};
 
 /// The most servers that may wait to join.
 const JOINS_WAITING_MAX: usize = 64;
@@ -148,6 +148,8 @@ impl RaftNode {
     }
 
     pub(super) fn tell_standing(&mut self) {
+        let (term, log) = (self.raw.raft.term, &self.raw.raft.raft_log);
+        *self.state.progress.lock() = RaftProgress { term, last_index: log.last_index(), committed: log.committed };
         let membership = self.raw.store().membership();
         let takes_part = membership.voters.contains(&self.id()) || membership.learners.contains(&self.id());
         // A server that has joined but received nothing yet is a member.

@@ -27,9 +27,10 @@ pub(crate) fn wire_fetch(fetch: &Fetch) -> v1::FetchRequest {
             Isolation::ReadCommitted => api::Isolation::ReadCommitted.into(),
             Isolation::ReadUncommitted => api::Isolation::ReadUncommitted.into(),
         },
+        records_max: if let FetchGoal::Few(count) = fetch.goal { Some(count) } else { None },
         goal: match fetch.goal {
             FetchGoal::Position => None,
-            FetchGoal::Records => Some(Goal::Records(true)),
+            FetchGoal::Records | FetchGoal::Few(_) => Some(Goal::Records(true)),
             FetchGoal::Wait(wait) => Some(Goal::WaitMillis(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX))),
         },
     }
@@ -54,7 +55,7 @@ pub(crate) fn fetch(wire: &v1::FetchRequest) -> Result<Fetch, Malformed> {
         },
         goal: match wire.goal {
             None => FetchGoal::Position,
-            Some(Goal::Records(_)) => FetchGoal::Records,
+            Some(Goal::Records(_)) => wire.records_max.map_or(FetchGoal::Records, FetchGoal::Few),
             Some(Goal::WaitMillis(millis)) => FetchGoal::Wait(Duration::from_millis(millis.into())),
         },
     })
@@ -113,7 +114,7 @@ mod tests {
     fn reads_and_answers_arrive_as_they_were_sent() {
         use StartPosition::{Earliest, Latest, NewOnly};
         let starts = [NewOnly, Earliest, Latest, StartPosition::Offset(0), StartPosition::Timestamp(Timestamp::EPOCH)];
-        let goals = [FetchGoal::Position, FetchGoal::Records, FetchGoal::Wait(Duration::ZERO)];
+        let goals = [FetchGoal::Position, FetchGoal::Records, FetchGoal::Few(2), FetchGoal::Wait(Duration::ZERO)];
         for (start, goal) in starts.into_iter().zip(goals.into_iter().cycle()) {
             let (stream, partition) = (StreamName::new("s").unwrap(), PartitionId::new(3).unwrap());
             let isolation = if start == Latest { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };

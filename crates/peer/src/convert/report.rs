@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{CommittedRanges, GroupLag, KafkaGroupSize, ServerReport, StreamUse, TrafficRates};
+use liftbridge_broker::calls::AskReport;
+use liftbridge_broker::{
+    CommittedRanges, GroupLag, GroupName, GroupPlace, KafkaGroupSize, KeptGroup, LogIndex, MemberView, PartitionUse,
+    RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
+};
 use liftbridge_proto::v1;
+use liftbridge_proto::v1::report_request::Topic;
 use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
 
 pub(crate) fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
@@ -29,29 +34,113 @@ pub(crate) fn committed(wire: v1::CommittedAnswer) -> CommittedRanges {
     wire.ranges.into_iter().filter_map(range).collect()
 }
 
+pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::ReportRequest {
+    let with_use = !matches!(topic, ReportTopic::Server | ReportTopic::Settings);
+    let topic = match topic {
+        ReportTopic::Server | ReportTopic::Streams => None,
+        ReportTopic::Stream(id) => Some(Topic::StreamId(id.get())),
+        ReportTopic::Groups => Some(Topic::Groups(true)),
+        ReportTopic::Group(GroupName { id, is_kafka: false }) => Some(Topic::OwnGroup(id)),
+        ReportTopic::Group(GroupName { id, is_kafka: true }) => Some(Topic::KafkaGroup(id)),
+        ReportTopic::Settings => Some(Topic::Settings(true)),
+    };
+    v1::ReportRequest { with_use, topic, index: index.get() }
+}
+
+pub(crate) fn report_request(v1::ReportRequest { with_use, topic, index }: v1::ReportRequest) -> AskReport {
+    let topic = match topic {
+        None if with_use => ReportTopic::Streams,
+        None => ReportTopic::Server,
+        Some(Topic::StreamId(id)) => ReportTopic::Stream(StreamId::new(id)),
+        Some(Topic::Groups(_)) => ReportTopic::Groups,
+        Some(Topic::OwnGroup(id)) => ReportTopic::Group(GroupName { id, is_kafka: false }),
+        Some(Topic::KafkaGroup(id)) => ReportTopic::Group(GroupName { id, is_kafka: true }),
+        Some(Topic::Settings(_)) => ReportTopic::Settings,
+    };
+    AskReport { topic, index: LogIndex::new(index) }
+}
+
 pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
-    let ServerReport {
-        release,
-        feature_level_max,
-        incarnation,
-        disk_free_bytes,
-        disk_size_bytes,
-        troubles,
-        schema_registry,
-        ..
-    } = report;
     let rates = |TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| v1::TrafficRates {
         messages_in,
         bytes_in,
         messages_out,
         bytes_out,
     };
-    let stream = |StreamUse { stream, stored_bytes, messages_per_second }| v1::StreamUse {
+    let stream = |StreamUse { stream, stored_bytes, messages_per_second, messages }| v1::StreamUse {
         stream: stream.to_string(),
         stored_bytes,
         messages_per_second,
+        messages,
     };
-    let lag = |lag: GroupLag| v1::ReportedLag {
+    let size = |KafkaGroupSize { id, member_count }| v1::KafkaGroupSize {
+        id,
+        member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
+    };
+    let setting = |ShownSetting { name, value, source }| v1::ShownSetting { name, value, source };
+    v1::ServerReport {
+        release: report.release,
+        feature_level_max: report.feature_level_max,
+        schema_registry: report.schema_registry,
+        incarnation: report.incarnation.get(),
+        disk_free_bytes: report.disk_free_bytes,
+        disk_size_bytes: report.disk_size_bytes,
+        troubles: report.troubles,
+        rates: report.rates.into_iter().map(rates).collect(),
+        raft: report.raft.map(|RaftProgress { term, last_index, committed }| v1::RaftProgress {
+            term,
+            last_index,
+            committed,
+        }),
+        streams: report.streams.into_iter().map(stream).collect(),
+        lags: report.lags.into_iter().map(wire_lag).collect(),
+        kafka_groups: report.kafka_groups.into_iter().map(size).collect(),
+        lacks_lags: report.lacks_lags,
+        stream: report.stream.map(wire_details),
+        group: report.group.map(wire_group),
+        settings: report.settings.into_iter().map(setting).collect(),
+    }
+}
+
+/// Entries with an impossible name are left out.
+pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
+    let rates = |v1::TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| TrafficRates {
+        messages_in,
+        bytes_in,
+        messages_out,
+        bytes_out,
+    };
+    let stream = |v1::StreamUse { stream, stored_bytes, messages_per_second, messages }| {
+        Some(StreamUse { stream: StreamName::new(&stream).ok()?, stored_bytes, messages_per_second, messages })
+    };
+    let size = |v1::KafkaGroupSize { id, member_count }| KafkaGroupSize { id, member_count: member_count as usize };
+    let setting = |v1::ShownSetting { name, value, source }| ShownSetting { name, value, source };
+    ServerReport {
+        release: wire.release,
+        feature_level_max: wire.feature_level_max,
+        schema_registry: wire.schema_registry,
+        incarnation: BrokerIncarnation::new(wire.incarnation),
+        disk_free_bytes: wire.disk_free_bytes,
+        disk_size_bytes: wire.disk_size_bytes,
+        troubles: wire.troubles,
+        rates: wire.rates.into_iter().map(rates).collect(),
+        raft: wire.raft.map(|v1::RaftProgress { term, last_index, committed }| RaftProgress {
+            term,
+            last_index,
+            committed,
+        }),
+        streams: wire.streams.into_iter().filter_map(stream).collect(),
+        lags: wire.lags.into_iter().filter_map(lag).collect(),
+        kafka_groups: wire.kafka_groups.into_iter().map(size).collect(),
+        lacks_lags: wire.lacks_lags,
+        stream: wire.stream.map(details),
+        group: wire.group.map(group),
+        settings: wire.settings.into_iter().map(setting).collect(),
+    }
+}
+
+fn wire_lag(lag: GroupLag) -> v1::ReportedLag {
+    v1::ReportedLag {
         group: lag.group,
         kafka: lag.is_kafka,
         stream: lag.stream.to_string(),
@@ -62,72 +151,69 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         end: lag.end.get(),
         behind_seconds: lag.behind_for.as_secs(),
         skipped: lag.skipped,
-    };
-    let size = |KafkaGroupSize { id, member_count }| v1::KafkaGroupSize {
-        id,
-        member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
-    };
-    v1::ServerReport {
-        release,
-        feature_level_max,
-        schema_registry,
-        incarnation: incarnation.get(),
-        disk_free_bytes,
-        disk_size_bytes,
-        troubles,
-        rates: report.rates.into_iter().map(rates).collect(),
-        streams: report.streams.into_iter().map(stream).collect(),
-        lags: report.lags.into_iter().map(lag).collect(),
-        kafka_groups: report.kafka_groups.into_iter().map(size).collect(),
     }
 }
 
-/// Entries with an impossible name are left out.
-pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
-    let v1::ServerReport {
-        release,
-        feature_level_max,
-        incarnation,
-        disk_free_bytes,
-        disk_size_bytes,
-        troubles,
-        schema_registry,
-        ..
-    } = wire;
-    let rates = |v1::TrafficRates { messages_in, bytes_in, messages_out, bytes_out }| TrafficRates {
-        messages_in,
-        bytes_in,
-        messages_out,
-        bytes_out,
+fn lag(wire: v1::ReportedLag) -> Option<GroupLag> {
+    Some(GroupLag {
+        group: wire.group,
+        is_kafka: wire.kafka,
+        stream: StreamName::new(&wire.stream).ok()?,
+        partition: PartitionId::new(wire.partition)?,
+        position: (!wire.uncommitted).then(|| Offset::new(wire.position)),
+        start: Offset::new(wire.start),
+        end: Offset::new(wire.end),
+        behind_for: Duration::from_secs(wire.behind_seconds),
+        skipped: wire.skipped,
+    })
+}
+
+fn wire_details(StreamDetails { partitions, rates }: StreamDetails) -> v1::StreamDetails {
+    let partition = |PartitionUse { partition, offsets, messages, stored_bytes }| v1::PartitionUse {
+        partition: partition.get(),
+        start: offsets.start.get(),
+        end: offsets.end.get(),
+        messages,
+        stored_bytes,
     };
-    let stream = |v1::StreamUse { stream, stored_bytes, messages_per_second }| {
-        Some(StreamUse { stream: StreamName::new(&stream).ok()?, stored_bytes, messages_per_second })
+    v1::StreamDetails { partitions: partitions.into_iter().map(partition).collect(), rates }
+}
+
+fn details(v1::StreamDetails { partitions, rates }: v1::StreamDetails) -> StreamDetails {
+    let partition = |v1::PartitionUse { partition, start, end, messages, stored_bytes }| {
+        let (partition, offsets) = (PartitionId::new(partition)?, Offset::new(start)..Offset::new(end));
+        Some(PartitionUse { partition, offsets, messages, stored_bytes })
     };
-    let lag = |lag: v1::ReportedLag| {
-        Some(GroupLag {
-            group: lag.group,
-            is_kafka: lag.kafka,
-            stream: StreamName::new(&lag.stream).ok()?,
-            partition: PartitionId::new(lag.partition)?,
-            position: (!lag.uncommitted).then(|| Offset::new(lag.position)),
-            start: Offset::new(lag.start),
-            end: Offset::new(lag.end),
-            behind_for: Duration::from_secs(lag.behind_seconds),
-            skipped: lag.skipped,
-        })
+    StreamDetails { partitions: partitions.into_iter().filter_map(partition).collect(), rates }
+}
+
+fn wire_group(KeptGroup { state, members, places }: KeptGroup) -> v1::KeptGroup {
+    let member = |MemberView { id, streams, partitions }| {
+        let partitions = partitions.into_iter().map(|(stream, partitions)| v1::ReadPartitions { stream, partitions });
+        v1::GroupMember { id, streams, partitions: partitions.collect() }
     };
-    let size = |v1::KafkaGroupSize { id, member_count }| KafkaGroupSize { id, member_count: member_count as usize };
-    ServerReport {
-        release,
-        feature_level_max,
-        schema_registry,
-        incarnation: BrokerIncarnation::new(incarnation),
-        disk_free_bytes,
-        disk_size_bytes,
-        troubles,
-        rates: wire.rates.into_iter().map(rates).collect(),
-        streams: wire.streams.into_iter().filter_map(stream).collect(),
-        lags: wire.lags.into_iter().filter_map(lag).collect(),
-        kafka_groups: wire.kafka_groups.into_iter().map(size).collect(),
+    v1::KeptGroup {
+        state: state.unwrap_or_default(),
+        members: members.into_iter().map(member).collect(),
+        places: places
+            .into_iter()
+            .map(|GroupPlace { stream, partition }| v1::GroupPlace { stream, partition })
+            .collect(),
+    }
+}
+
+fn group(v1::KeptGroup { state, members, places }: v1::KeptGroup) -> KeptGroup {
+    let member = |v1::GroupMember { id, streams, partitions }| MemberView {
+        id,
+        streams,
+        partitions: partitions.into_iter().map(|it| (it.stream, it.partitions)).collect(),
+    };
+    KeptGroup {
+        state: Some(state).filter(|state| !state.is_empty()),
+        members: members.into_iter().map(member).collect(),
+        places: places
+            .into_iter()
+            .map(|v1::GroupPlace { stream, partition }| GroupPlace { stream, partition })
+            .collect(),
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance, UpgradeState,
+    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance, ShownSetting,
+    UpgradeState,
 };
-use liftbridge_diagnostics::ShownSetting;
 use liftbridge_gate::Need;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::operations_server::Operations;
@@ -138,8 +138,7 @@ impl ApiService {
 
     async fn on_show_settings(&self, call: Call<v1::ShowSettingsRequest>) -> Result<v1::ShowSettingsResponse, Status> {
         ask(&call.caller, DIAGNOSE)?;
-        let shown =
-            |ShownSetting { name, value, source }| v1::ShownSetting { name: name.into(), value, source: source.into() };
+        let shown = |ShownSetting { name, value, source }| v1::ShownSetting { name, value, source };
         Ok(v1::ShowSettingsResponse { settings: self.inspector.process.settings().into_iter().map(shown).collect() })
     }
 

@@ -1,6 +1,6 @@
 //! The settings as the operator wrote them, for showing them and for comparing them after a reload.
 
-use liftbridge_diagnostics::ShownSetting;
+use liftbridge_broker::ShownSetting;
 
 use super::key::Key;
 
@@ -26,7 +26,7 @@ impl Listed {
     pub(crate) fn shown(&self) -> Vec<ShownSetting> {
         let shown = |ListedSetting { key, text, source }: &ListedSetting| {
             let value = if key.hides(text) && !text.is_empty() { "***" } else { text };
-            ShownSetting { name: key.name, value: value.to_owned(), source }
+            ShownSetting { name: key.name.to_owned(), value: value.to_owned(), source: (*source).to_owned() }
         };
         self.0.iter().map(shown).collect()
     }
@@ -78,7 +78,7 @@ mod tests {
             |name| before.shown().into_iter().find(|it| it.name == name).map(|it| (it.value, it.source)).unwrap();
         assert_eq!(
             [shown("logging.level"), shown("nats.token")],
-            [("debug".to_owned(), "file"), ("***".to_owned(), "file")]
+            ["debug", "***"].map(|value| (value.to_owned(), "file".to_owned()))
         );
     }
 }

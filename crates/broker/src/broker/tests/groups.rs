@@ -3,6 +3,8 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 
 use super::*;
 use crate::config::GroupTimeouts;
+use crate::peers::calls::AskReport;
+use crate::reports::ReportTopic;
 use crate::{
     FetchAssignments, FetchAssignmentsError, GroupDescription, JoinGroup, JoinGroupError, LeaveGroup, LeaveGroupError,
     ReportCoordinator, ReportCoordinatorError,
@@ -300,12 +302,14 @@ async fn the_members_of_one_user_leave_room_for_others_and_show_in_the_report() 
     assert_eq!(outcomes[..4], [const { Ok(()) }; 4]);
     assert_eq!(outcomes[4..], [const { Err(JoinGroupError::Full) }; 4]);
     assert_eq!((join_as("ada", 0, true).await, join_as("bob", 0, false).await), (Ok(()), Ok(())));
-    let troubles = broker.admin().report(false).await.troubles;
+    let report =
+        || broker.admin().report(AskReport { topic: ReportTopic::Server, index: metadata::LogIndex::default() });
+    let troubles = report().await.troubles;
     assert!(troubles.len() == 1 && troubles[0].starts_with("warning: the user `ada`"), "{troubles:?}");
     for group in ["ada0", "ada1"] {
         let leave = LeaveGroup { group: GroupId::new(group).unwrap(), consumer: consumer("c"), joined_at: None };
         broker.groups().leave_group(Authorized::internal(leave)).await.unwrap();
     }
-    assert_eq!((broker.admin().report(false).await.troubles, join_as("ada", 9, false).await), (Vec::new(), Ok(())));
+    assert_eq!((report().await.troubles, join_as("ada", 9, false).await), (Vec::new(), Ok(())));
     broker.shutdown(Shutdown::Fast).await;
 }

@@ -28,11 +28,24 @@ export async function call(address, options) {
   throw new Refusal(error, answer.status);
 }
 
-/** @param {string} name @param {object} [parameters] */
-export const get = async (name, parameters) => (await call(url(name, parameters))).json();
-
-/** @param {string} name @param {object} body @param {object} [parameters] */
-export async function post(name, body, parameters) {
-  const options = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
-  return (await call(url(name, parameters), options)).json();
+/** A whole number that JavaScript would round stays text. @param {Response} answer */
+async function read(answer) {
+  const exact = (_, value, { source = "" } = {}) =>
+    value > Number.MAX_SAFE_INTEGER && /^\d+$/.test(source) ? source : value;
+  return JSON.parse((await answer.text()) || "{}", exact);
 }
+
+/** @param {string} name @param {object} [parameters] */
+export const get = async (name, parameters) => read(await call(url(name, parameters)));
+
+/** @param {string} method @param {string} name @param {object} [body] @param {object} [parameters] */
+export async function send(method, name, body, parameters) {
+  const options = { method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
+  return read(await call(url(name, parameters), options));
+}
+
+/** @param {string} name @param {object} [body] @param {object} [parameters] */
+export const post = (name, body, parameters) => send("POST", name, body, parameters);
+
+/** @param {string} name */
+export const streamPath = (name) => `v1/streams/${encodeURIComponent(name)}`;

@@ -28,6 +28,7 @@ export class Visit {
   #refreshers = [];
   /** Tells that the user has left the page. */
   signal = this.#left.signal;
+  /** @type {{name: string | null, server: string, mode: string, may: string[], has_token: boolean}} */
   session = { name: null, server: "", mode: "", may: [], has_token: false };
 
   constructor() {
@@ -108,13 +109,16 @@ async function show(instead) {
   fill(document.getElementById("session"), server && `${name ? `${name} on ` : ""}server ${server}`);
   document.getElementById("logout").hidden = !name;
   document.getElementById("login").hidden = Boolean(name) || mode === "open";
-  for (const it of document.querySelectorAll("nav a")) {
+  for (const it of document.querySelectorAll("header nav a")) {
     it.ariaCurrent = it.getAttribute("href") === address(PARENTS[own.page] ?? own.page) ? "page" : null;
   }
   document.querySelector("dialog")?.close();
+  const wasOnTab = document.activeElement.matches(".tabs a");
   fill(main, content);
   document.title = `${main.querySelector("h1").textContent} · Liftbridge`;
-  /** @type {HTMLElement} */ (main.querySelector("[autofocus]") ?? main).focus({ preventScroll: true });
+  /** @type {HTMLElement} */ (main.querySelector(wasOnTab ? ".tabs [aria-current]" : "[autofocus]") ?? main).focus({
+    preventScroll: true,
+  });
 }
 
 function login(reason) {
@@ -148,9 +152,9 @@ function help() {
     ["?", "this help"],
   ];
   dialog(
-    "Keys",
+    "Shortcuts",
     table(
-      "Keys",
+      "Shortcuts",
       [
         ["Key", ([key]) => key, "code"],
         ["Action", ([, action]) => action],

@@ -1,14 +1,25 @@
-// The servers of the cluster, their maintenance, and the log of this server.
+// The servers of the cluster, their maintenance and their settings, and the log of this server.
 
 import { get, post } from "./api.js";
-import { ask, button, element, fill, form, heading, note, submit, table, toned } from "./dom.js";
+import { backups } from "./backups.js";
+import { ask, button, choice, element, fill, finder, form, heading, note, submit, table, tabs, toned } from "./dom.js";
 import { links } from "./links.js";
 import { count, size } from "./text.js";
 import { transactions } from "./transactions.js";
 
 /** @param {import("./app.js").Visit} visit */
-export function cluster(visit) {
+export async function cluster(visit) {
   const { may, server } = visit.session;
+  const rights = { Servers: "ClusterStatus", Settings: "Diagnose", Backups: "ManageArchive", Log: "Diagnose" };
+  const titles = Object.keys(rights).filter((title) => title === "Servers" || may.includes(rights[title]));
+  const { chosen, bar } = tabs(visit, titles);
+  const parts = { servers, settings, backups, log: () => log(server) };
+  return [element("h1", {}, "Cluster"), bar, await parts[chosen](visit)];
+}
+
+/** @param {import("./app.js").Visit} visit */
+function servers(visit) {
+  const { may } = visit.session;
   /** @type {import("./dom.js").Column[]} */
   const columns = [
     ["Server", (it) => it.id],
@@ -31,12 +42,37 @@ export function cluster(visit) {
     const { level, servers } = await get("cluster");
     return [table("Servers", columns, servers), note(`The cluster is at feature level ${level}.`)];
   };
+  return [visit.refreshing(draw), links(visit), transactions(visit)];
+}
+
+/** A column for each server, so that differences show. @param {import("./app.js").Visit} visit */
+function settings(visit) {
+  const draw = async () => {
+    const { servers: all, missing } = await get("settings");
+    const { find = "", only } = visit.parameters;
+    const of = (name) => all.map((it) => it.settings[name] ?? { value: "", source: "default" });
+    const wishes = {
+      set: (name) => of(name).some((it) => it.source !== "default"),
+      different: (name) => new Set(of(name).map((it) => it.value)).size > 1,
+    };
+    const names = [...new Set(all.flatMap((it) => Object.keys(it.settings)))].filter(wishes[only] ?? Boolean);
+    const cell = ({ value, source }) => [
+      value || toned("unset", "absent"),
+      source !== "default" && toned(` (${source})`, "quiet"),
+    ];
+    const columns = all.map(({ id }, index) => [`Server ${id}`, (name) => cell(of(name)[index]), "code"]);
+    const rows = names.filter((name) => name.includes(find.toLowerCase()));
+    return [
+      missing.map((line) => note(line, "warn")),
+      rows.length
+        ? table("Settings", [["Setting", (name) => name, "code"], ...columns], rows)
+        : note("No such setting."),
+    ];
+  };
+  const wishes = Object.entries({ "": "all", set: "those that are set", different: "those that differ" });
   return [
-    element("h1", {}, "Cluster"),
+    finder(visit, "Find a setting", choice("Show", "only", wishes, visit.parameters.only)),
     visit.refreshing(draw),
-    links(visit),
-    transactions(visit),
-    may.includes("Diagnose") && log(server),
   ];
 }
 

@@ -88,6 +88,29 @@ export function ask(title, verb, action, ...children) {
   const made = dialog(title, form("column", finish, children, submit(verb)));
 }
 
+/** Asks for a name before a change that cannot be undone. @param {string} kind What has the name. */
+export function askForName(verb, kind, name, action, ...children) {
+  const checked = ({ typed }) => {
+    if (typed !== name) throw new Error(`That is not the name of this ${kind}.`);
+    return action();
+  };
+  ask(`${verb}: ${name}`, verb, checked, children, field("Type its name", "typed"));
+}
+
+/**
+ * The links to the parts of a page, and the name of the chosen part. The first one is the default.
+ * @param {import("./app.js").Visit} visit @param {string[]} titles @param {object} kept The parameters of all parts.
+ */
+export function tabs({ page, parameters }, titles, kept = {}) {
+  const names = titles.map((title) => title.toLowerCase());
+  const chosen = names.includes(parameters.tab) ? parameters.tab : names[0];
+  const links = names.map((name, index) => {
+    const href = address(page, { ...kept, tab: index > 0 ? name : "" });
+    return element("a", { href, "aria-current": name === chosen && "page" }, titles[index]);
+  });
+  return { chosen, bar: element("nav", { class: "tabs", "aria-label": "Parts of this page" }, links) };
+}
+
 /** @typedef {[title: string, cell: (row: any) => any, kind?: "number" | "code" | "prose"]} Column */
 
 /** @param {Column[]} columns */

@@ -1,36 +1,25 @@
-// Consumer groups: their list, one group, and the dialog that moves its position.
+// Consumer groups: their list, and one group.
 
-import { get, post } from "./api.js";
-import {
-  button,
-  dialog,
-  element,
-  field,
-  fill,
-  finder,
-  form,
-  heading,
-  link,
-  note,
-  paged,
-  row,
-  submit,
-  table,
-} from "./dom.js";
+import { get, post, send } from "./api.js";
+import { address, askForName, button, element, finder, heading, link, note, paged, row, table } from "./dom.js";
+import { move } from "./moves.js";
 import { queues } from "./queues.js";
 import { count, duration } from "./text.js";
 
+export const groupLink = ({ id, protocol }) =>
+  protocol === "queue" ? link(id, "queue", { queue: id }) : link(id, "group", { group: id, protocol });
+
 /** @type {import("./dom.js").Column[]} */
-const LAG = [
+export const LAG = [
   ["Lag in messages", (it) => count(it.lag), "number"],
-  ["Lag in time", (it) => duration(it.seconds), "number"],
+  ["Lag in time", (it) => duration(it.lag_seconds), "number"],
 ];
 
 /** @type {import("./dom.js").Column[]} */
 const GROUPS = [
-  ["Group", ({ id, protocol }) => link(id, "group", { group: id, protocol })],
+  ["Group", groupLink],
   ["Protocol", (it) => it.protocol],
-  ["Members", (it) => count(it.members), "number"],
+  ["Members", (it) => count(it.member_count), "number"],
   ...LAG,
 ];
 
@@ -41,65 +30,60 @@ const POSITIONS = [
   ["Reads next", (it) => it.position ?? "no position", "number"],
   ["End", (it) => it.end, "number"],
   ...LAG,
+  ["Member", (it) => it.member ?? "–"],
 ];
 
 /** @type {import("./dom.js").Column[]} */
 const MEMBERS = [
-  ["Consumer", (it) => it.id],
-  ["Reads", (it) => it.reads.join(", ")],
-];
-
-/** @type {import("./dom.js").Column[]} */
-const MOVES = [
-  ["Partition", (it) => it.partition],
-  ["From", (it) => it.from ?? "no position", "number"],
-  ["To", (it) => it.to, "number"],
+  ["Member", (it) => it.id],
+  [
+    "Reads",
+    (it) => it.reads.map(({ stream, partitions }) => `${stream}: ${partitions.join(", ")}`).join("; ") || "nothing",
+    "prose",
+  ],
 ];
 
 /** @param {import("./app.js").Visit} visit */
 export function groups(visit) {
-  const draw = async () => paged(visit, "Groups", GROUPS, await get("groups", visit.parameters), "No groups.");
+  const draw = async () => {
+    const found = await get("v1/groups", { find: visit.parameters.find, skip: visit.parameters.skip });
+    return paged(visit, "Groups", GROUPS, { ...found, rows: found.groups }, "No groups.");
+  };
   return [element("h1", {}, "Groups"), finder(visit, "Find a group"), visit.refreshing(draw), queues(visit)];
 }
 
 /** @param {import("./app.js").Visit} visit */
 export function group(visit) {
-  const id = visit.parameters.group;
+  const { group: id, protocol, skip } = visit.parameters;
+  const path = `v1/groups/${encodeURIComponent(id)}`;
   const draw = async () => {
-    const it = await get("group", visit.parameters);
-    const none = it.member_count
-      ? `Members: ${count(it.member_count)}. The command "liftbridge-admin groups describe --kafka" names them.`
-      : "No members.";
+    const it = await get(path, { protocol, skip });
+    const kind =
+      it.protocol === "kafka"
+        ? `A group of Kafka's clients, in the state ${it.state}.`
+        : "A group of Liftbridge's clients.";
+    const positions = { count: it.partition_count, rows: it.partitions, missing: it.missing };
     return [
-      paged(visit, "Positions", POSITIONS, it, "The group has committed no position."),
-      it.may_move &&
-        it.member_count === 0 &&
-        row(button("Move the position", () => move(visit, it.rows[0]?.stream))),
+      note(`${kind} Its lag is ${count(it.lag)}.`),
+      it.member_count > 0 ? note("Stop its members to move it or to delete it.") : changes(visit, path, it),
+      paged(visit, "Positions", POSITIONS, positions, "The group has committed no position."),
       heading("Members"),
-      it.members.length ? table("Members", MEMBERS, it.members) : note(none),
+      it.members.length ? table("Members", MEMBERS, it.members) : note("No members."),
     ];
   };
   return [element("h1", {}, id), visit.refreshing(draw)];
 }
 
-function move(visit, stream) {
-  const { group: id, protocol } = visit.parameters;
-  const outcome = element("div");
-  const preview = async (wanted) => {
-    const send = (isPreview) => post("move", { ...wanted, group: id, protocol, preview: isPreview });
-    const apply = async () => {
-      await send(false);
-      made.close();
-      await visit.refresh();
-    };
-    fill(outcome, table("Preview", MOVES, (await send(true)).rows), form("row", apply, submit("Move")));
+function changes(visit, path, { id, protocol, allowed, streams }) {
+  const remove = () => {
+    const action = () => send("DELETE", path, undefined, { protocol }).then(() => (location.hash = address("groups")));
+    const loss = `Its positions are lost, in ${streams.join(", ") || "no stream"}. A new member begins as in a new group.`;
+    askForName("Delete", "group", id, action, note(loss, "warn"));
   };
-  const fields = [
-    field("Stream", "stream", { value: stream, required: true }),
-    field("To: start, end, an offset or a time", "to", { value: "start", required: true }),
-  ];
-  const wish = form("row", preview, fields, submit("Preview"));
-  // The button that moves must never stand below other words than those of its preview.
-  wish.oninput = () => fill(outcome);
-  const made = dialog(`Move the position: ${id}`, wish, outcome);
+  const sendMove = (wish) => post(`${path}/move`, wish, { protocol });
+  return row(
+    allowed.includes("JoinConsumerGroup") && button("Move the position", () => move(visit, id, streams, sendMove)),
+    allowed.includes(protocol === "kafka" ? "LeaveConsumerGroup" : "JoinConsumerGroup") &&
+      button("Delete", remove, { class: "bad" }),
+  );
 }

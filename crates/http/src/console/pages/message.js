@@ -36,9 +36,15 @@ export function openMessage(stream, message, mayPublish) {
   const hidden = message.header_count - headers.length;
   dialog(
     `Partition ${partition}, offset ${offset}`,
-    note(`${time}, ${size(value.size)}`),
+    note(`Stored at ${time}. ${message.is_null ? "The value is null" : `The value has ${size(value.size)}`}.`),
+    message.producer_time && note(`The producer's time is ${message.producer_time}.`),
     key && element("p", {}, "Key: ", element("code", {}, readable(key))),
-    decoded && element("p", {}, link(`Schema ${schema_id}`, "schema", { id: schema_id })),
+    decoded &&
+      element(
+        "p",
+        {},
+        schema_id == null ? "It is MessagePack." : link(`Schema ${schema_id}`, "schema", { id: schema_id }),
+      ),
     decode_error && note(`It cannot be decoded: ${decode_error}`, "warn"),
     row(buttons, element("span", {}, element("a", { href: whole, download: true }, "Download"))),
     shown,

@@ -2,18 +2,16 @@
 
 import { get } from "./api.js";
 import { element, heading, link, note, table, toned } from "./dom.js";
+import { card, chart, samplesOf } from "./figures.js";
 import { count, rate, size } from "./text.js";
 
 const TONES = { healthy: "good", degraded: "warn", unavailable: "bad" };
-const CHART_SECONDS = 15 * 60;
 
 /** @param {import("./app.js").Visit} visit */
 export function overview(visit) {
   return [element("h1", {}, "Overview"), visit.refreshing(async () => draw(await get("overview")))];
 }
 
-const card = (title, figure, ...more) =>
-  element("div", { class: "card" }, toned(title, "quiet"), element("strong", {}, figure), more);
 const cards = (...all) => element("div", { class: "cards" }, all);
 
 function draw(it) {
@@ -22,7 +20,7 @@ function draw(it) {
     return card(
       title,
       `${text(rates[0] ?? 0)}/s`,
-      chart(rates, peak, it.interval),
+      chart(samplesOf(rates, it.interval)),
       toned(`peak ${text(peak)}/s`, "quiet"),
     );
   };
@@ -35,7 +33,10 @@ function draw(it) {
   return [
     cards(
       card("Health", toned(it.health, TONES[it.health])),
-      card("Servers", count(it.servers)),
+      card(
+        "Servers",
+        it.answering < it.servers ? toned(`${it.answering} of ${it.servers}`, "warn") : count(it.servers),
+      ),
       card("Streams, with internal ones", count(it.streams)),
       card("Partitions", count(it.partitions)),
     ),
@@ -51,16 +52,4 @@ function draw(it) {
     heading("Worst problems"),
     it.worst.length ? table("Worst problems", columns, it.worst) : note("No partition is in trouble."),
   ];
-}
-
-/** @param {number[]} rates Newest first, `interval` seconds apart. */
-function chart(rates, peak, interval) {
-  const xOf = (index) => CHART_SECONDS - index * interval;
-  const points = rates.map((value, index) => `${xOf(index)},${100 - (97 * value) / (peak || 1)}`).join(" ");
-  return element(
-    "svg",
-    { viewBox: `0 0 ${CHART_SECONDS} 100`, preserveAspectRatio: "none", "aria-hidden": "true" },
-    element("polygon", { points: `${xOf(0)},100 ${points} ${xOf(Math.max(0, rates.length - 1))},100` }),
-    element("polyline", { points }),
-  );
 }

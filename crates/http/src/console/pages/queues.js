@@ -1,7 +1,23 @@
 // Queues: their list, one queue, and its dead letters.
 
 import { get, post } from "./api.js";
-import { ask, button, element, fill, heading, link, note, paged, row, status, table, toned } from "./dom.js";
+import {
+  address,
+  ask,
+  askForName,
+  button,
+  element,
+  fill,
+  heading,
+  link,
+  note,
+  paged,
+  row,
+  status,
+  table,
+  toned,
+} from "./dom.js";
+import { move } from "./moves.js";
 import { count, duration, firstLine } from "./text.js";
 
 /** @type {import("./dom.js").Column} */
@@ -67,6 +83,9 @@ export function queue(visit) {
   const draw = async () => {
     const it = await get("queue", visit.parameters);
     return [
+      it.members.length > 0
+        ? note("Stop its members to move it or to delete it.")
+        : it.may_replay && changes(visit, it.summary),
       paged(visit, "Partitions", PARTITIONS, { ...it, missing: it.summary.troubles }, "The queue has no stream."),
       heading("Members"),
       note(it.members.join(", ") || "No members."),
@@ -77,6 +96,26 @@ export function queue(visit) {
     ];
   };
   return [element("h1", {}, visit.parameters.queue), outcome, visit.refreshing(draw)];
+}
+
+/** @param {import("./app.js").Visit} visit @param {{name: string, streams: string[], backlog: string, open: number}} summary */
+function changes(visit, { name, streams, backlog, open }) {
+  const remove = () => {
+    const action = () => post("delete-queue", { name }).then(() => (location.hash = address("groups")));
+    const loss = `The queue forgets which messages are done. ${count(backlog)} wait, and ${count(open)} are open.`;
+    askForName(
+      "Delete",
+      "queue",
+      name,
+      action,
+      note(loss, "warn"),
+      note("The messages and the dead letters stay in their streams."),
+    );
+  };
+  return row(
+    button("Move the position", () => move(visit, name, streams, (wish) => post("move-queue", wish, { queue: name }))),
+    button("Delete", remove, { class: "bad" }),
+  );
 }
 
 /** @param {import("./app.js").Visit} visit @param {boolean} mayReplay @param {Element} outcome */

@@ -1,41 +1,78 @@
-// One stream: its messages, partitions and settings, and the changes that the user may make.
+// One stream: its figures, and tabs for its messages, partitions, groups and settings.
 
-import { get, post } from "./api.js";
-import { address, ask, button, dialog, element, field, heading, link, note, paged, row, table, toned } from "./dom.js";
+import { get, streamPath } from "./api.js";
+import { button, dialog, element, link, note, paged, table, tabs } from "./dom.js";
+import { CHART_SECONDS, card, chart, samplesOf } from "./figures.js";
+import { LAG, groupLink } from "./groups.js";
 import { messages } from "./messages.js";
+import { changeSetting, changes } from "./stream_changes.js";
 import { shownState } from "./streams.js";
+import { count, rate, size } from "./text.js";
 import { transactions } from "./transactions.js";
 
-/** @type {import("./dom.js").Column[]} */
-const SETTINGS = [
-  ["Setting", (it) => it.name, "code"],
-  ["Value", (it) => it.value, "code"],
-  ["Set by", (it) => (it.own ? "this stream" : "the server")],
-];
+/** The servers keep no history of lags. So the page collects them while it shows one stream. */
+let lags = { stream: "", samples: [] };
 
 /** @param {import("./app.js").Visit} visit */
 export async function stream(visit) {
   const name = visit.parameters.stream;
-  const describe = () => get("stream", { stream: name, skip: visit.parameters.skip });
+  const describe = () => get(streamPath(name), { skip: visit.parameters.skip });
   const first = await describe();
-  return [
-    element("h1", {}, name),
-    first.may.includes("Subscribe") ? messages(visit, first) : note("You may not read the messages of this stream."),
-    heading("Partitions"),
-    visit.refreshing(async () => {
-      const it = await describe();
-      return [
-        paged(visit, "Partitions", partitionColumns(name, it.may), it, "No partitions."),
-        changes(visit, name, it),
-      ];
-    }),
-    transactions(visit, name),
-    element("details", {}, element("summary", {}, "Settings"), table("Settings", SETTINGS, first.settings)),
-  ];
+  // All parts of the page are drawn from the same answer.
+  let [latest, latestAt] = [Promise.resolve(first), performance.now()];
+  const described = () => {
+    if (performance.now() - latestAt > 1000) [latest, latestAt] = [describe(), performance.now()];
+    return latest;
+  };
+  const changed = () => {
+    latestAt = -Infinity;
+    return visit.refresh();
+  };
+  const { chosen, bar } = tabs(visit, ["Messages", "Partitions", "Groups", "Settings"], { stream: name });
+  const part = (draw) => visit.refreshing(async () => draw(await described()));
+  const parts = {
+    messages: () => [
+      first.allowed.includes("Subscribe")
+        ? messages(visit, first)
+        : note("You may not read the messages of this stream."),
+      transactions(visit, name),
+    ],
+    partitions: () =>
+      part((it) =>
+        paged(visit, "Partitions", partitionColumns(it), { count: it.partition_count, rows: it.partitions }, ""),
+      ),
+    groups: () =>
+      part(({ groups }) =>
+        groups.length ? table("Groups", groupColumns(), groups) : note("No group reads this stream."),
+      ),
+    settings: () => part((it) => table("Settings", settingColumns(it, changed), it.settings)),
+  };
+  const head = part((it) => [figures(it), it.missing.map((line) => note(line, "warn")), changes(it, changed)]);
+  return [element("h1", {}, name), head, bar, parts[chosen]()];
+}
+
+function figures({ name, messages: all, bytes, rates, rate_seconds, groups, settings }) {
+  const [now, lag] = [performance.now() / 1000, Math.max(0, ...groups.map((it) => Number(it.lag)))];
+  const earlier = lags.stream === name ? lags.samples.filter((it) => now - it.at < CHART_SECONDS) : [];
+  lags = { stream: name, samples: [{ at: now, lag }, ...earlier] };
+  const samples = lags.samples.map((it) => ({ age: now - it.at, value: it.lag }));
+  const isCompacted = settings.some((it) => it.name === "compact-enabled" && it.value === "true");
+  return element(
+    "div",
+    { class: "cards small" },
+    card(isCompacted ? "Messages, at most" : "Messages", count(all)),
+    card("Size", size(bytes)),
+    card("Rate, last 15 minutes", `${rate(rates[0] ?? 0)}/s`, chart(samplesOf(rates, rate_seconds))),
+    card(
+      "Worst lag, while you watch",
+      groups.length ? count(lag) : "–",
+      chart(samples, Math.max(60, samples.at(-1).age)),
+    ),
+  );
 }
 
 /** @returns {import("./dom.js").Column[]} */
-function partitionColumns(name, may) {
+function partitionColumns({ name, allowed }) {
   const explain = async (partition) => {
     const { lines } = await get("explain", { stream: name, partition }).catch((error) => ({ lines: [error.message] }));
     dialog(
@@ -44,8 +81,14 @@ function partitionColumns(name, may) {
     );
   };
   const explainer = (id) => button(id, () => explain(id), { class: "link", "aria-label": `Explain partition ${id}` });
+  const toMessages = ({ partition, messages: all }) =>
+    all ? link(count(all), "stream", { stream: name, partition }) : count(all);
   return [
-    ["Partition", ({ id }) => (may.includes("ExplainPartition") ? explainer(id) : id)],
+    ["Partition", ({ partition }) => (allowed.includes("ExplainPartition") ? explainer(partition) : partition)],
+    ["Messages", toMessages, "number"],
+    ["First offset", (it) => it.start ?? "–", "number"],
+    ["End", (it) => it.end ?? "–", "number"],
+    ["Size", (it) => size(it.bytes), "number"],
     ["Leader", (it) => it.leader ?? "–"],
     ["Replicas", (it) => it.replicas.join(", ")],
     ["In sync", (it) => it.in_sync.join(", ")],
@@ -53,37 +96,18 @@ function partitionColumns(name, may) {
   ];
 }
 
-function changes(visit, name, { subject, may, paused, readonly }) {
-  const offer = (verb, text, change) => {
-    const action = () => change().then(() => visit.refresh());
-    return button(verb, () => ask(`${verb}: ${name}`, verb, action, note(text)));
-  };
-  const setReadonly = () => post("readonly", { name, on: !readonly });
-  return row(
-    may.includes("PauseStream") &&
-      !paused &&
-      offer("Pause", "Its partitions close, and their subscriptions end.", () => post("pause", { name })),
-    may.includes("SetStreamReadonly") &&
-      (readonly
-        ? offer("Make writable", "The stream takes publishes again.", setReadonly)
-        : offer("Make read-only", "The stream refuses publishes.", setReadonly)),
-    may.includes("DeleteStream") && button("Delete", () => confirmDeletion(name), { class: "bad" }),
-    may.includes("Publish") && element("span", {}, link("Publish a message", "publish", { stream: name })),
-    toned(`Subject: ${subject}`, "quiet"),
-  );
-}
+/** @returns {import("./dom.js").Column[]} */
+const groupColumns = () => [["Group", groupLink], ["Protocol", (it) => it.protocol], ...LAG];
 
-function confirmDeletion(name) {
-  const action = async ({ typed }) => {
-    if (typed !== name) throw new Error("That is not the name of this stream.");
-    await post("delete", { name });
-    location.hash = address("streams");
-  };
-  ask(
-    `Delete: ${name}`,
-    "Delete",
-    action,
-    note("All its messages are deleted for good."),
-    field("Type its name", "typed"),
-  );
+/** @returns {import("./dom.js").Column[]} */
+function settingColumns({ name, allowed }, changed) {
+  const changer = (it) =>
+    button("Change", () => changeSetting(name, it, changed), { "aria-label": `Change ${it.name}` });
+  /** @type {import("./dom.js").Column[]} */
+  const columns = [
+    ["Setting", (it) => it.name, "code"],
+    ["Value", (it) => it.readable, "code"],
+    ["Set by", (it) => (it.own ? "this stream" : "the server")],
+  ];
+  return allowed.includes("AlterStream") ? [...columns, ["Action", changer]] : columns;
 }

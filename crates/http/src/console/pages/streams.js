@@ -1,32 +1,45 @@
-// The list of streams, and the dialog that creates one.
+// The list of streams.
 
-import { get, post } from "./api.js";
-import { address, ask, button, choice, element, field, finder, link, paged, toned } from "./dom.js";
+import { get } from "./api.js";
+import { button, choice, element, finder, link, paged, toned } from "./dom.js";
+import { create } from "./stream_changes.js";
 import { count, rate, size } from "./text.js";
 
-/** The state of a partition as a word in its colour. @param {string | null} state */
-export const shownState = (state) => toned(state ?? "ok", state ? (state === "no leader" ? "bad" : "warn") : "good");
+/** The state of a partition as a word in its colour. @param {string} state */
+export const shownState = (state) => toned(state, { ok: "good", "no leader": "bad" }[state] ?? "warn");
 
 /** @type {import("./dom.js").Column[]} */
 const COLUMNS = [
   ["Name", ({ name }) => link(name, "stream", { stream: name })],
-  ["Partitions", (it) => count(it.partitions), "number"],
+  ["Partitions", (it) => count(it.partition_count), "number"],
+  ["Messages", (it) => count(it.messages), "number"],
   ["Messages/s", (it) => rate(it.rate), "number"],
   ["Size", (it) => size(it.bytes), "number"],
   ["Retention", (it) => it.retention.join(", ") || "no limit"],
-  ["Groups", (it) => it.groups || "–", "number"],
+  ["Groups", (it) => it.group_count || "–", "number"],
   ["Worst lag", (it) => count(it.lag), "number"],
   [
     "State",
     ({ states }) =>
-      states.length ? states.map((state, index) => [index > 0 && ", ", shownState(state)]) : shownState(null),
+      states.length ? states.map((state, index) => [index > 0 && ", ", shownState(state)]) : shownState("ok"),
   ],
 ];
 
 /** @param {import("./app.js").Visit} visit */
 export function streams(visit) {
-  const orders = Object.entries({ name: "Name", rate: "Messages/s", size: "Size", lag: "Worst lag" });
-  const draw = async () => paged(visit, "Streams", COLUMNS, await get("streams", visit.parameters), "No streams.");
+  const orders = Object.entries({
+    name: "Name",
+    messages: "Messages",
+    rate: "Messages/s",
+    size: "Size",
+    lag: "Worst lag",
+  });
+  const draw = async () => {
+    const { find, sort, skip } = visit.parameters;
+    // The servers' own streams would fill the top of the list.
+    const found = await get("v1/streams", { find, sort, skip, internal: find?.startsWith("_") || "" });
+    return paged(visit, "Streams", COLUMNS, { ...found, rows: found.streams }, "No streams.");
+  };
   return [
     element("h1", {}, "Streams"),
     finder(
@@ -37,18 +50,4 @@ export function streams(visit) {
     ),
     visit.refreshing(draw),
   ];
-}
-
-function create() {
-  const one = { type: "number", min: 1, value: 1, required: true };
-  const action = async ({ name, partitions, replicas }) => {
-    await post("create", { name, partitions: Number(partitions), replicas: replicas ? Number(replicas) : null });
-    location.hash = address("stream", { stream: name });
-  };
-  const fields = [
-    field("Name", "name", { required: true }),
-    field("Partitions", "partitions", one),
-    field("Replicas", "replicas", { type: "number", min: 1, placeholder: "3, or all servers if fewer" }),
-  ];
-  ask("Create a stream", "Create", action, fields);
 }

@@ -1,6 +1,6 @@
 // Numbers and bytes as text. Offsets and values never pass through a floating-point number.
 
-/** @param {number | string | null} value */
+/** @param {number | bigint | string | null} value */
 export const count = (value) => (value == null ? "–" : BigInt(value).toLocaleString("en"));
 
 /** @param {number} value */
@@ -18,6 +18,9 @@ export function duration(seconds) {
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
 }
+
+/** A time of RFC 3339 to the millisecond. @param {string | null} time */
+export const shortTime = (time) => time?.slice(0, 23).replace("T", " ");
 
 /** @typedef {{base64: string, size: number}} Bytes The first bytes of something, and its whole size. */
 

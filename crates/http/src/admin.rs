@@ -1,0 +1,139 @@
+//! Administration of streams and groups under `/v1`. The console has the same routes below `/console/api`.
+
+mod group_changes;
+mod groups;
+mod settings;
+mod stream_changes;
+mod streams;
+mod survey;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use liftbridge_auth::{Action, Kind};
+use liftbridge_gate::Need;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+pub(crate) use self::group_changes::{Target, targets};
+pub(crate) use self::survey::{Survey, summed};
+use crate::context::{Api, Caller};
+use crate::login::Asker;
+use crate::parameters::{Known, Parameters};
+use crate::publish::RequestBody;
+use crate::refusal::{Code, Refusal, json_line};
+
+const PAGE: &[&str] = &["skip", "limit"];
+pub(crate) const STREAMS: Known = &[PAGE, &["find", "sort", "internal"]];
+pub(crate) const STREAM: Known = &[PAGE];
+pub(crate) const GROUPS: Known = &[PAGE, &["find"]];
+pub(crate) const GROUP: Known = &[PAGE, &["protocol"]];
+pub(crate) const MOVE: Known = &[&["protocol"]];
+
+const ROWS_DEFAULT: u64 = 100;
+const ROWS_MAX: u64 = 10_000;
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// A request to the API. A change needs more than the gate asks for, because a server whose HTTP port was opened only
+/// for publishing and reading must not let strangers delete its streams.
+pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Result<Response, Refusal> {
+    let is_change = head.method != Method::GET;
+    if is_change && head.headers.contains_key(header::ORIGIN) {
+        return Err(Refusal::new(Code::Forbidden, "a web page cannot change streams or groups: use the console"));
+    }
+    let caller = api.caller(&Asker::of(head)).await?;
+    if is_change && !api.is_on_loopback && caller.gate.identity().is_anonymous() {
+        let error = "`http.listen` is not on loopback, so a change needs a login: see `liftbridge-admin users add`";
+        return Err(Refusal::new(Code::Unauthorized, error));
+    }
+    answer(api, &caller, head, head.uri.path().strip_prefix("/v1/").unwrap_or_default(), body).await
+}
+
+/// `path` is the part after `/v1/`.
+pub(crate) async fn answer(
+    api: &Api,
+    caller: &Caller,
+    head: &Parts,
+    path: &str,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let parts = Vec::from_iter(path.split('/'));
+    let name = percent_decode_str(parts.get(1).unwrap_or(&"")).decode_utf8_lossy();
+    let query = |known| Parameters::parse(head.uri.query(), known);
+    let none = || query(&[]).map(drop);
+    let shown = |value: Value| json_line(StatusCode::OK, &value);
+    let done = |()| StatusCode::NO_CONTENT.into_response();
+    Ok(match (head.method.as_str(), &parts[..]) {
+        ("GET", ["streams"]) => shown(streams::list(caller, query(STREAMS)?).await?),
+        ("GET", ["streams", _]) => shown(streams::describe(caller, &name, query(STREAM)?).await?),
+        ("GET", ["groups"]) => shown(groups::list(caller, query(GROUPS)?).await?),
+        ("GET", ["groups", _]) => shown(groups::describe(caller, &name, query(GROUP)?).await?),
+        ("POST", ["streams"]) => {
+            none()?;
+            json_line(StatusCode::CREATED, &stream_changes::create(caller, read(api, head, body).await?).await?)
+        }
+        ("PATCH", ["streams", _]) => {
+            none()?;
+            done(stream_changes::alter(caller, &name, read(api, head, body).await?).await?)
+        }
+        ("DELETE", ["streams", _]) => {
+            none()?;
+            done(stream_changes::delete(caller, &name).await?)
+        }
+        ("POST", ["streams", _, "empty"]) => {
+            none()?;
+            shown(stream_changes::empty(caller, &name).await?)
+        }
+        ("DELETE", ["groups", _]) => done(group_changes::delete(caller, &name, query(MOVE)?).await?),
+        ("POST", ["groups", _, "move"]) => {
+            let (query, wish) = (query(MOVE)?, read(api, head, body).await?);
+            shown(group_changes::move_group(caller, &name, query, wish).await?)
+        }
+        _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
+    })
+}
+
+/// The body is JSON whatever its `Content-Type`, so `curl -d` works.
+async fn read<T: DeserializeOwned>(api: &Api, head: &Parts, body: Body) -> Result<T, Refusal> {
+    let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
+    let body = body.read_small(Asker::of(head).visitor()?, BODY_BYTES_MAX).await?;
+    let wrong = |reason: String| {
+        Refusal::new(Code::BadBody, format!("the body is not as `/openapi.json` has it: {reason:.300}"))
+    };
+    if !body.text().trim_ascii_start().starts_with(b"{") {
+        return Err(wrong("it is no JSON object".to_owned()));
+    }
+    serde_json::from_slice(body.text()).map_err(|error| wrong(error.to_string()))
+}
+
+/// The part of a list that a client wants.
+#[derive(Clone, Copy)]
+struct Page {
+    skip: usize,
+    limit: usize,
+}
+
+impl Page {
+    fn of(parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let skip = parameters.number("skip", 0..=u32::MAX.into())?.unwrap_or_default();
+        let limit = parameters.number("limit", 1..=ROWS_MAX)?.unwrap_or(ROWS_DEFAULT);
+        Ok(Self { skip: skip.try_into().unwrap_or(usize::MAX), limit: limit.try_into().unwrap_or(usize::MAX) })
+    }
+
+    fn rows<T>(self, all: impl IntoIterator<Item = T>, row: impl FnMut(T) -> Value) -> Vec<Value> {
+        all.into_iter().skip(self.skip).take(self.limit).map(row).collect()
+    }
+}
+
+/// The names of the actions that the client may do on a stream or a group.
+fn allowed(caller: &Caller, kind: Kind, name: &str) -> Vec<&'static str> {
+    let may = |action: &&Action| action.kinds()[0] == kind && caller.gate.may(Need::on(**action, name));
+    Action::ALL.iter().filter(may).map(|action| action.name()).collect()
+}
+
+/// Whether the name contains `wanted`, whatever the case of their letters.
+pub(crate) fn is_found(name: &str, wanted: &str) -> bool {
+    wanted.is_empty() || name.to_lowercase().contains(&wanted.to_lowercase())
+}

@@ -1,0 +1,136 @@
+//! Creates, changes, empties and deletes streams. Each change needs the rights that it needs by gRPC.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+use liftbridge_auth::Action;
+use liftbridge_broker::{
+    AlterStream, Classified, CreateStream, CreateStreamError, DeleteStream, EmptyStream, ErrorKind, MoveReplicas,
+    ReplicaChange, ReplicationFactor, SetStreamReadonly,
+};
+use liftbridge_gate::Need;
+use liftbridge_types::{StreamName, Subject};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::settings::Changes;
+use crate::context::Caller;
+use crate::refusal::{Code, Refusal, quoted};
+
+/// With three replicas, a stream works on and loses nothing when one server fails.
+const REPLICAS_DEFAULT: u32 = 3;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewStream {
+    name: String,
+    /// `None` = the name.
+    subject: Option<String>,
+    partitions: Option<NonZeroU32>,
+    /// `None` = three, or every server of a smaller cluster.
+    replicas: Option<NonZeroU32>,
+    #[serde(default)]
+    settings: BTreeMap<String, Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Alteration {
+    #[serde(default)]
+    settings: BTreeMap<String, Value>,
+    partitions: Option<NonZeroU32>,
+    replicas: Option<NonZeroU32>,
+    readonly: Option<bool>,
+}
+
+/// The texts of these errors are those of the Go server, which name no stream.
+fn refused(name: &str, error: &(impl Classified + ToString)) -> Refusal {
+    match error.class().kind {
+        ErrorKind::NotFound => Refusal::no_stream(name),
+        ErrorKind::Exists => Refusal::new(Code::Conflict, format!("the stream {} exists", quoted(name))),
+        _ => Refusal::of_change(error),
+    }
+}
+
+pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> Result<Value, Refusal> {
+    let wrong =
+        |field, error: &dyn ToString| Refusal::new(Code::BadBody, format!("`{field}`: {:.300}", error.to_string()));
+    let name = StreamName::new(&new.name).map_err(|error| wrong("name", &error))?;
+    let subject = Subject::new(new.subject.as_ref().unwrap_or(&new.name)).map_err(|error| wrong("subject", &error))?;
+    if !subject.is_reachable() {
+        return Err(wrong("subject", &"no message can match a subject with something behind its `>`"));
+    }
+    let mut overrides = Changes::parse(new.settings)?.set;
+    let configs = overrides.topic_configs.iter().filter(|(_, value)| !value.is_empty());
+    overrides.topic_configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
+    // it is the whole cluster.
+    let is_alone = || {
+        let question = gate.ask(Need::on_cluster(Action::FetchMetadata));
+        question.is_ok_and(|question| broker.admin().describe_brokers(&question).len() == 1)
+    };
+    let mut replicas = new.replicas.map_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT }, NonZeroU32::get);
+    let partitions = new.partitions.map_or(1, NonZeroU32::get);
+    loop {
+        let create = CreateStream {
+            name: name.clone(),
+            subject: subject.clone(),
+            group: None,
+            partitions,
+            replication_factor: ReplicationFactor::Count(replicas),
+            overrides: overrides.clone(),
+        };
+        match gate.change(create, |it| broker.streams().create_stream(it)).await? {
+            Err(CreateStreamError::TooManyReplicas { .. }) if new.replicas.is_none() && replicas > 1 => replicas -= 1,
+            Err(error) => return Err(refused(&new.name, &error)),
+            Ok(()) => return Ok(json!({ "name": new.name, "partition_count": partitions, "replicas": replicas })),
+        }
+    }
+}
+
+/// The parts are changed one after the other. A part that is as wanted is left out, so a client can repeat the request.
+pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: Alteration) -> Result<(), Refusal> {
+    let (streams, changes) = (broker.streams(), Changes::parse(wanted.settings)?);
+    let is_altered = changes != Changes::default();
+    let rights = [
+        (wanted.replicas.is_some(), Action::MoveReplicas),
+        (is_altered || wanted.partitions.is_some(), Action::AlterStream),
+        (wanted.readonly.is_some(), Action::SetStreamReadonly),
+    ];
+    if !rights.iter().any(|(is_needed, _)| *is_needed) {
+        return Err(Refusal::new(Code::BadBody, "name a change: `settings`, `partitions`, `replicas` or `readonly`"));
+    }
+    let mut needed = rights.into_iter().filter(|(is_needed, _)| *is_needed);
+    needed.try_for_each(|(_, action)| gate.confirm(&Need::on(action, name)))?;
+    let stream = broker.kafka().awaited_stream(name).await.ok_or_else(|| Refusal::no_stream(name))?;
+    if let Some(partitions) =
+        wanted.partitions.map(NonZeroU32::get).filter(|it| *it as usize != stream.partitions.len())
+    {
+        let add = streams.request_partitions(name.to_owned(), partitions);
+        gate.change(add, |it| streams.add_partitions(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    if let Some(count) = wanted.replicas.map(NonZeroU32::get).filter(|count| *count != stream.replica_count) {
+        let change =
+            MoveReplicas { change: ReplicaChange::OfStream { stream: name.to_owned(), count }, is_trial: false };
+        gate.change(change, |it| broker.admin().move_replicas(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    if is_altered {
+        let alter = AlterStream { name: name.to_owned(), changes: changes.set, unset: changes.unset };
+        gate.change(alter, |it| streams.alter_stream(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    if let Some(readonly) = wanted.readonly {
+        let set = SetStreamReadonly { name: name.to_owned(), partitions: Vec::new(), readonly };
+        gate.change(set, |it| streams.set_stream_readonly(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn empty(Caller { broker, gate }: &Caller, name: &str) -> Result<Value, Refusal> {
+    let emptied = gate.change(EmptyStream { name: name.to_owned() }, |it| broker.admin().empty_stream(it)).await?;
+    Ok(json!({ "removed": emptied.map_err(|it| refused(name, &it))? }))
+}
+
+pub(super) async fn delete(Caller { broker, gate }: &Caller, name: &str) -> Result<(), Refusal> {
+    let deleted = gate.change(DeleteStream { name: name.to_owned() }, |it| broker.streams().delete_stream(it)).await?;
+    deleted.map_err(|it| refused(name, &it))
+}

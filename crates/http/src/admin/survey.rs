@@ -1,0 +1,83 @@
+//! The reports of all servers about one topic, and what they lack.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use liftbridge_auth::{Action, Authorized, Resource};
+use liftbridge_broker::{Broker, GroupLag, ReportTopic, ServerReport};
+use liftbridge_gate::{Caller, Need};
+use liftbridge_types::BrokerId;
+
+pub(crate) struct Survey {
+    pub(crate) reports: Vec<(BrokerId, Box<ServerReport>)>,
+    pub(super) has_all_servers: bool,
+    /// A sentence for each server whose figures are missing.
+    pub(crate) missing: Vec<String>,
+}
+
+/// The lag of a group in several partitions.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TotalLag {
+    pub(super) messages: u64,
+    pub(super) behind_for: Duration,
+}
+
+impl Survey {
+    pub(crate) async fn take(broker: &Broker, question: &Authorized<()>, topic: ReportTopic) -> Self {
+        let (mut reports, mut missing) = (Vec::new(), Vec::new());
+        for (id, reported) in broker.admin().survey(question, topic).await {
+            match reported {
+                // A release without `raft` knows no topics. It reports only sizes and lags.
+                Ok(report) if report.as_ref().is_none_or(|report| report.raft.is_none()) => {
+                    missing.push(format!("Server {id} has an older release. Some of its figures are missing."));
+                    reports.extend(report.map(|report| (id, report)));
+                }
+                Ok(report) => reports.extend(report.map(|report| (id, report))),
+                Err(_) => missing.push(format!("Server {id} does not answer. Its figures are missing.")),
+            }
+        }
+        let has_all_servers = missing.is_empty();
+        if reports.iter().any(|(_, report)| report.lacks_lags) {
+            missing.push("Some lags are missing or old: a partition has no leader, or there are too many.".to_owned());
+        }
+        Self { reports, has_all_servers, missing }
+    }
+
+    pub(crate) fn each(&self) -> impl Iterator<Item = &ServerReport> {
+        self.reports.iter().map(|(_, report)| &**report)
+    }
+
+    /// The lags of the groups and streams that the client may see.
+    pub(super) fn lags<'a>(&'a self, caller: &'a Caller) -> impl Iterator<Item = &'a GroupLag> {
+        self.each().flat_map(|report| &report.lags).filter(|lag| {
+            caller.may(Need::on(Action::DescribeConsumerGroups, &lag.group))
+                && caller.sees(Resource::stream(lag.stream.as_str()))
+        })
+    }
+}
+
+impl TotalLag {
+    pub(super) fn add(&mut self, lag: &GroupLag) {
+        self.messages = self.messages.saturating_add(lag.messages());
+        self.behind_for = self.behind_for.max(lag.behind_for);
+    }
+
+    /// By the id and the protocol of each group.
+    pub(super) fn by_group<'a>(
+        lags: impl IntoIterator<Item = &'a GroupLag>,
+    ) -> BTreeMap<(&'a str, &'static str), Self> {
+        let mut totals = BTreeMap::<_, Self>::new();
+        lags.into_iter().for_each(|lag| totals.entry((lag.group.as_str(), lag.protocol())).or_default().add(lag));
+        totals
+    }
+}
+
+/// Adds up the rates of servers. Each series has its oldest rate first, and the sum has the newest first.
+pub(crate) fn summed<S: DoubleEndedIterator<Item = f64>>(all: impl Iterator<Item = S>) -> Vec<f64> {
+    let mut sums = Vec::new();
+    for (age, rate) in all.flat_map(|series| series.rev().enumerate()) {
+        sums.resize(sums.len().max(age + 1), 0.0);
+        sums[age] += rate;
+    }
+    sums
+}

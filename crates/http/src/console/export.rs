@@ -1,0 +1,139 @@
+//! All messages of a search as a file. It is written while they are read.
+//!
+//! A file cannot show a warning. So the download fails if a partition cannot be read.
+
+use std::io;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::{StreamExt as _, stream};
+use liftbridge_ingest_formats::{Cells, json_members, json_string, time_text};
+use liftbridge_types::PartitionId;
+use tokio::time::timeout;
+
+use super::call::Call;
+use super::messages::{Search, trouble_of};
+use crate::read::{DecodedValue, Match, Values, field, write_message};
+use crate::refusal::Refusal;
+
+/// A piece of the file is sent at this size.
+const PIECE_BYTES_TARGET: usize = 64 * 1024;
+const COLUMNS_MAX: usize = 100;
+/// How long one step of the search may wait for the archive or for a quota.
+const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+
+enum Format {
+    /// With a column for each of these fields.
+    Csv(Vec<String>),
+    /// As the HTTP API writes it with `values=decoded`.
+    Ndjson,
+}
+
+pub(super) async fn export(call: &Call<'_>) -> Result<Response, Refusal> {
+    let columns = || match call.text("columns") {
+        "" => Some(Vec::new()),
+        text => serde_json::from_str(text).ok().filter(|columns: &Vec<String>| columns.len() <= COLUMNS_MAX),
+    };
+    let (format, media_type) = match (call.text("format"), columns()) {
+        ("csv", Some(columns)) => (Format::Csv(columns), "text/csv; charset=utf-8"),
+        ("ndjson", _) => (Format::Ndjson, "application/x-ndjson"),
+        _ => {
+            return Err(Refusal::bad_parameter("`format` is `csv` or `ndjson`, and `columns` a list of names in JSON"));
+        }
+    };
+    let search = Search::open(call).await?;
+    trouble_of(&search.reader).map_or(Ok(()), |trouble| Err(Refusal::unavailable(trouble)))?;
+    let name = format!("attachment; filename=\"messages.{}\"", call.text("format"));
+    let (first, stopping) = (Ok(format.first_line()), call.console.api.lifetime.stopping.clone());
+    let pieces = stream::try_unfold((search, format, stopping), async |(mut search, format, stopping)| {
+        let piece = stopping.run_until_cancelled(next_piece(&mut search, &format)).await;
+        let piece = piece.unwrap_or_else(|| Err("the server is stopping".to_owned())).map_err(io::Error::other)?;
+        io::Result::Ok((!piece.is_empty()).then_some((piece, (search, format, stopping))))
+    });
+    let headers = [(header::CONTENT_TYPE, media_type.to_owned()), (header::CONTENT_DISPOSITION, name)];
+    Ok((headers, Body::from_stream(stream::iter([first]).chain(pieces))).into_response())
+}
+
+/// Empty at the end.
+async fn next_piece(Search { reader, .. }: &mut Search, format: &Format) -> Result<Vec<u8>, String> {
+    let mut piece = Vec::new();
+    while piece.len() < PIECE_BYTES_TARGET && reader.next_partition().is_some() {
+        match (reader.take(), format) {
+            (Some((partition, found)), Format::Csv(columns)) => {
+                piece.extend(csv_row(partition, &found, columns).bytes())
+            }
+            (Some((partition, found)), Format::Ndjson) => {
+                let subject = reader.stream().subject.of_partition(PartitionId::new(partition).unwrap_or_default());
+                piece.extend(format!(r#"{{"partition":{partition}"#).bytes());
+                let decoded = match found.decoded {
+                    DecodedValue::Schema(decoded) => Some(Ok(decoded)),
+                    DecodedValue::Failed(reason) => Some(Err(reason)),
+                    DecodedValue::MessagePack(_) | DecodedValue::Nothing => None,
+                };
+                write_message(&found.record, &subject, Values::Text, decoded, &mut piece);
+                piece.extend(b"}\n");
+            }
+            (None, _) => {
+                let read = timeout(STEP_TIME_MAX, reader.read_on()).await.map_err(|error| error.to_string())?;
+                read.map_err(|refusal| refusal.error)?;
+                trouble_of(reader).map_or(Ok(()), Err)?;
+                // A search that finds nothing must let the connection's other work go on.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+    Ok(piece)
+}
+
+impl Format {
+    fn first_line(&self) -> Vec<u8> {
+        let Self::Csv(columns) = self else { return Vec::new() };
+        let fields = columns.iter().map(|name| format!("value.{name}"));
+        let names =
+            ["partition", "offset", "time", "producer_time", "key", "key_base64"].map(str::to_owned).into_iter();
+        let names = names.chain(fields).chain(["value", "value_base64", "decode_error"].map(str::to_owned));
+        // Without the byte order mark, Excel does not read the file as UTF-8.
+        format!("\u{feff}{}\n", Vec::from_iter(names.map(|name| text_cell(&name))).join(",")).into_bytes()
+    }
+}
+
+/// A null is an empty cell, and an empty text is `""`.
+fn csv_row(partition: u32, found: &Match, columns: &[String]) -> String {
+    let Match { record, decoded } = found;
+    let mut cells = vec![partition.to_string(), record.offset.to_string(), time_text(record.time)];
+    cells.push(found.producer_time().map(time_text).unwrap_or_default());
+    cells.extend(text_or_base64(record.key.as_deref()));
+    let members = found.text().and_then(json_members).unwrap_or_default();
+    cells.extend(columns.iter().map(|path| field(&members, path).map(field_cell).unwrap_or_default()));
+    cells.extend(text_or_base64((!found.is_null()).then(|| decoded.json().map_or(&record.value[..], str::as_bytes))));
+    cells.push(if let DecodedValue::Failed(reason) = decoded { text_cell(reason) } else { String::new() });
+    cells.join(",") + "\n"
+}
+
+fn text_or_base64(bytes: Option<&[u8]>) -> [String; 2] {
+    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| STANDARD.encode(bytes))) {
+        Some(Ok(text)) => [text_cell(text), String::new()],
+        Some(Err(base64)) => [String::new(), text_cell(&base64)],
+        None => Default::default(),
+    }
+}
+
+/// A number of JSON is no formula, so a negative one gets no mark.
+fn field_cell(json: &str) -> String {
+    match json_string(json) {
+        Some(text) => text_cell(&text),
+        None if json == "null" => String::new(),
+        None if json.starts_with('-') => json.to_owned(),
+        None => text_cell(json),
+    }
+}
+
+fn text_cell(text: &str) -> String {
+    let mut cell = if text.is_empty() { "\"\"\n".to_owned() } else { Cells::Marked.row(&[text]) };
+    cell.pop();
+    cell
+}

@@ -1,0 +1,160 @@
+//! Which messages a search wants, and what is known about each of them.
+
+use std::borrow::Cow;
+
+use liftbridge_broker::{Decoding, Record, empty_means_null, kafka_producer_time, record_copy, record_memory_bytes};
+use liftbridge_ingest_formats::{json_string, msgpack_as_json};
+use liftbridge_types::Timestamp;
+use memchr::memmem;
+
+use super::condition::{Condition, lower_case};
+use crate::refusal::Refusal;
+
+/// The conditions of a search. An empty one is always met.
+#[derive(Debug, Default)]
+pub(crate) struct Filter {
+    key: String,
+    /// In lower case.
+    text: Vec<u8>,
+    /// A name, or `name=value`.
+    header: String,
+    fields: Vec<Condition>,
+}
+
+/// A message that has passed a filter. It has memory of its own.
+#[derive(Debug)]
+pub(crate) struct Match {
+    pub(crate) record: Record,
+    pub(crate) decoded: DecodedValue,
+}
+
+/// What a value is besides its bytes.
+#[derive(Debug)]
+pub(crate) enum DecodedValue {
+    Nothing,
+    Schema(liftbridge_schemas::Decoded),
+    /// As JSON.
+    MessagePack(String),
+    /// It should have a schema, and cannot be decoded for this reason.
+    Failed(String),
+}
+
+impl Filter {
+    /// `text_of` gives each parameter, or an empty text.
+    pub(crate) fn new<'a>(text_of: impl Fn(&str) -> &'a str) -> Result<Self, Refusal> {
+        let [key, text, header, fields] = ["key", "text", "header", "where"].map(text_of);
+        let (text, fields) = (lower_case(text.as_bytes()), Condition::parse_all(fields)?);
+        Ok(Self { key: key.to_owned(), text, header: header.to_owned(), fields })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.key.is_empty() && self.header.is_empty() && !self.looks_at_values()
+    }
+
+    pub(crate) fn looks_at_values(&self) -> bool {
+        !self.text.is_empty() || !self.fields.is_empty()
+    }
+
+    /// Whether the key and the headers pass.
+    pub(crate) fn passes_head(&self, record: &Record) -> bool {
+        let (name, value) =
+            self.header.split_once('=').map_or((&*self.header, None), |(name, value)| (name, Some(value)));
+        let mut headers = record.headers.iter();
+        (self.key.is_empty() || record.key.as_deref() == Some(self.key.as_bytes()))
+            && (name.is_empty() || headers.any(|it| it.name == name && value.is_none_or(|value| it.value == value)))
+    }
+
+    /// Texts and fields are searched in the decoded value, if there is one.
+    pub(crate) fn apply(&self, record: &Record, decoding: Option<&Decoding>) -> Option<Match> {
+        let decoded = self.passes_head(record).then(|| DecodedValue::of(record, decoding))?;
+        let value = decoded.json().map_or(&record.value[..], str::as_bytes);
+        let has_fields = self.fields.is_empty()
+            || std::str::from_utf8(value).is_ok_and(|json| Condition::all_hold(&self.fields, json));
+        (has_fields && self.has_text(value)).then(|| Match { record: record_copy(record), decoded })
+    }
+
+    fn has_text(&self, value: &[u8]) -> bool {
+        let is_in = |value: &[u8]| memmem::find(&lower_case(value), &self.text).is_some();
+        self.text.is_empty() || is_in(value) || (value.contains(&b'\\') && is_in(unescaped(value).as_bytes()))
+    }
+}
+
+/// The strings of JSON without their escapes. Python writes `Zoë` as `Zo\u00eb`.
+fn unescaped(value: &[u8]) -> String {
+    let (text, mut plain) = (String::from_utf8_lossy(value), String::new());
+    let (mut start, mut is_in_string, mut is_escaped) = (0, false, false);
+    for (at, byte) in text.bytes().enumerate() {
+        if byte == b'"' && !is_escaped {
+            if is_in_string {
+                let string = &text[start - 1..=at];
+                plain.extend([json_string(string).unwrap_or(Cow::Borrowed(&text[start..at])), Cow::Borrowed("\"")]);
+            } else {
+                plain.push_str(&text[start..=at]);
+            }
+            (start, is_in_string) = (at + 1, !is_in_string);
+        }
+        is_escaped = is_in_string && !is_escaped && byte == b'\\';
+    }
+    plain + &text[start..]
+}
+
+impl DecodedValue {
+    fn of(record: &Record, decoding: Option<&Decoding>) -> Self {
+        match decoding.filter(|it| it.expects_schema(record)).and_then(|it| it.decode(record)) {
+            Some(decoded) => decoded.map_or_else(Self::Failed, Self::Schema),
+            None => msgpack_as_json(&record.value).map_or(Self::Nothing, Self::MessagePack),
+        }
+    }
+
+    pub(crate) fn json(&self) -> Option<&str> {
+        match self {
+            Self::Schema(liftbridge_schemas::Decoded { json, .. }) | Self::MessagePack(json) => Some(json),
+            Self::Nothing | Self::Failed(_) => None,
+        }
+    }
+}
+
+impl Match {
+    /// A message that is not decoded.
+    pub(crate) fn plain(record: Record) -> Self {
+        Self { record, decoded: DecodedValue::Nothing }
+    }
+
+    /// The decoded value, or else the value if it is UTF-8.
+    pub(crate) fn text(&self) -> Option<&str> {
+        self.decoded.json().or_else(|| std::str::from_utf8(&self.record.value).ok())
+    }
+
+    /// Whether it has no value, not even an empty one.
+    pub(crate) fn is_null(&self) -> bool {
+        self.record.value.is_empty() && empty_means_null(self.record.key.is_some(), self.headers())
+    }
+
+    /// The time that a Kafka producer has given it.
+    pub(crate) fn producer_time(&self) -> Option<Timestamp> {
+        kafka_producer_time(self.headers())
+    }
+
+    fn headers(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.record.headers.iter().map(|it| (&it.name[..], &it.value[..]))
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        record_memory_bytes(&self.record) + self.decoded.json().map_or(0, str::len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_found_in_any_case_and_behind_escapes() {
+        let has = |text: &'static str, value: &[u8]| {
+            Filter::new(|name| if name == "text" { text } else { "" }).unwrap().has_text(value)
+        };
+        assert!(has("ZOË", br#"{"name": "Zo\u00eb"}"#) && has(r#"e": "zoë""#, br#"{"name": "Zo\u00eb"}"#));
+        assert!(has("u00eb", br#"{"name": "Zo\u00eb"}"#) && has("a/b", br#"["\\", "a\/b"]"#));
+        assert!(has("rain", b"\xff \\ \" RAIN") && !has("zoe", br#""Zo\u00eb"#));
+    }
+}

@@ -51,7 +51,33 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(i8, i16, i32, i64, u128);
+numbers!(i8, i16, u16, i32, i64, u128);
+
+/// A floating-point number. It is kept as its bits, so that messages can be compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Double(i64);
+
+impl Double {
+    /// The field with this value.
+    pub const fn new(value: f64) -> Self {
+        Self(value.to_bits().cast_signed())
+    }
+
+    /// Its value.
+    pub const fn get(self) -> f64 {
+        f64::from_bits(self.0.cast_unsigned())
+    }
+}
+
+impl Field for Double {
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        i64::read(reader).map(Self)
+    }
+
+    fn write(&self, writer: &mut Writer) {
+        self.0.write(writer);
+    }
+}
 
 impl Field for bool {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {

@@ -20,7 +20,7 @@ mod writer;
 
 pub use api::{Api, Call};
 pub use error_code::ErrorCode;
-pub use field::{Field, Uuid};
+pub use field::{Double, Field, Uuid};
 pub use form::Form;
 pub use frame::{Frame, read_body, read_length};
 pub use header::{RequestHeader, decode_response};

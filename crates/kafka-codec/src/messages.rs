@@ -3,9 +3,11 @@
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
+pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_share_group_offsets;
+pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
@@ -18,13 +20,17 @@ pub mod delete_records;
 pub mod delete_share_group_offsets;
 pub mod delete_topics;
 pub mod describe_acls;
+pub mod describe_client_quotas;
 pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
+pub mod describe_quorum;
 pub mod describe_share_group_offsets;
+pub mod describe_topic_partitions;
 pub mod describe_transactions;
+pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
 pub mod fetch;
@@ -53,6 +59,7 @@ pub mod share_group_describe;
 pub mod share_group_heartbeat;
 pub mod sync_group;
 pub mod txn_offset_commit;
+pub mod update_features;
 
 use crate::api::apis;
 
@@ -96,6 +103,12 @@ apis! {
     alter_partition_reassignments: 45 "AlterPartitionReassignments", 0..=1, Some(0);
     list_partition_reassignments: 46 "ListPartitionReassignments", 0..=0, Some(0);
     offset_delete: 47 "OffsetDelete", 0..=0, None;
+    describe_client_quotas: 48 "DescribeClientQuotas", 0..=1, Some(1);
+    alter_client_quotas: 49 "AlterClientQuotas", 0..=1, Some(1);
+    describe_user_scram_credentials: 50 "DescribeUserScramCredentials", 0..=0, Some(0);
+    alter_user_scram_credentials: 51 "AlterUserScramCredentials", 0..=0, Some(0);
+    describe_quorum: 55 "DescribeQuorum", 0..=2, Some(0);
+    update_features: 57 "UpdateFeatures", 0..=2, Some(0);
     describe_cluster: 60 "DescribeCluster", 0..=2, Some(0);
     describe_producers: 61 "DescribeProducers", 0..=0, Some(0);
     describe_transactions: 65 "DescribeTransactions", 0..=0, Some(0);
@@ -103,6 +116,7 @@ apis! {
     consumer_group_heartbeat: 68 "ConsumerGroupHeartbeat", 0..=1, Some(0);
     consumer_group_describe: 69 "ConsumerGroupDescribe", 0..=1, Some(0);
     list_config_resources: 74 "ListConfigResources", 0..=1, Some(0);
+    describe_topic_partitions: 75 "DescribeTopicPartitions", 0..=0, Some(0);
     share_group_heartbeat: 76 "ShareGroupHeartbeat", 1..=1, Some(0);
     share_group_describe: 77 "ShareGroupDescribe", 1..=1, Some(0);
     share_fetch: 78 "ShareFetch", 1..=2, Some(0);

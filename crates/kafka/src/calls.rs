@@ -6,6 +6,7 @@ mod api_versions;
 mod configs;
 mod consumer_groups;
 mod create_topics;
+mod features;
 mod fetch;
 mod fetch_racks;
 mod fetch_session;
@@ -17,12 +18,16 @@ mod metadata;
 mod produce;
 mod produce_effort;
 mod produce_targets;
+mod quorum;
+mod quotas;
 mod replicas;
+mod scram_users;
 mod sequences;
 mod share_admin;
 mod share_fetch;
 mod share_members;
 mod topic_admin;
+mod topic_partitions;
 mod transaction_admin;
 mod transactions;
 
@@ -255,6 +260,13 @@ async fn answer_plain(client: &Client, header: &RequestHeader, reader: Undecoded
         describe_acls => acls::describe,
         create_acls => acls::create,
         delete_acls => acls::delete,
+        describe_client_quotas => quotas::describe,
+        alter_client_quotas => quotas::alter,
+        describe_user_scram_credentials => scram_users::describe,
+        alter_user_scram_credentials => scram_users::alter,
+        describe_quorum => quorum::describe,
+        update_features => features::update,
+        describe_topic_partitions => topic_partitions::describe,
     }
     Err(Closing::new("request", format!("the request with the key {} has no answer", header.key)))
 }

@@ -13,7 +13,7 @@ use liftbridge_broker::{
 };
 use liftbridge_commitlog::RecordFault;
 use liftbridge_commitlog::kafka::KafkaBatchError;
-use liftbridge_gate::{QueueRefusal, Refusal, RefusalKind};
+use liftbridge_gate::{AccessError, QueueRefusal, Refusal, RefusalKind};
 use liftbridge_kafka_codec::ErrorCode as Code;
 use liftbridge_queues::QueueError;
 use liftbridge_transactions::TransactionError;
@@ -91,6 +91,20 @@ impl From<Code> for Failure {
 impl From<Failure> for Code {
     fn from(failure: Failure) -> Self {
         failure.code
+    }
+}
+
+impl From<AccessError> for Failure {
+    fn from(error: AccessError) -> Self {
+        let code = match &error {
+            AccessError::Refused(refusal) => return Self::refused(Kind::Cluster, refusal),
+            AccessError::NotAgreed(cause) => match cause.class().kind {
+                ErrorKind::NotFound => Code::RESOURCE_NOT_FOUND,
+                _ => cause.metadata().map_or(Code::INVALID_REQUEST, of_metadata),
+            },
+            AccessError::NoAdministrator => Code::INVALID_REQUEST,
+        };
+        Self::new(code, error)
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use liftbridge_auth::{AccessChange, AccessMode, AccessState, Kind};
-use liftbridge_gate::AccessError;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::create_acls::{self, AclCreation, AclCreationResult};
 use liftbridge_kafka_codec::messages::delete_acls::{
@@ -36,10 +35,7 @@ fn agreed(client: &Client) -> Result<Arc<AccessState>, Failure> {
 }
 
 async fn commit(client: &Client, change: AccessChange) -> Result<(), Failure> {
-    client.caller.change_access(client.broker(), change).await.map(drop).map_err(|error| match &error {
-        AccessError::Refused(refusal) => Failure::refused(Kind::Cluster, refusal),
-        AccessError::NotAgreed(_) | AccessError::NoAdministrator => Failure::new(ErrorCode::INVALID_REQUEST, error),
-    })
+    Ok(client.caller.change_access(client.broker(), change).await.map(drop)?)
 }
 
 pub(super) async fn describe(

@@ -2,19 +2,17 @@
 
 use std::ops::RangeInclusive;
 
-use liftbridge_broker::{QUEUES_LEVEL, TRANSACTIONS_LEVEL};
+use liftbridge_broker::TRANSACTIONS_LEVEL;
 use liftbridge_kafka_codec::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, Request, Response, SupportedFeatureKey,
 };
 use liftbridge_kafka_codec::{APIS, Call as _, ErrorCode, Frame, RequestHeader};
 
 use super::PRODUCE;
+use super::features::{self, Feature};
 use crate::offer::Offer;
 use crate::session::Session;
 
-/// Features that are at their version 2 from a feature level on. By the first one, Java's client and franz-go choose
-/// the second generation of transactions.
-const FEATURES: [(&str, u32); 2] = [("transaction.version", TRANSACTIONS_LEVEL), ("share.version", QUEUES_LEVEL)];
 /// Older clients fail on a feature whose lowest version is 0.
 const SUPPORTED_FEATURES_VERSION: i16 = 4;
 
@@ -48,9 +46,16 @@ fn listed(offer: Offer, version: i16) -> Response {
     if offer.level < TRANSACTIONS_LEVEL {
         return response;
     }
-    let names = || FEATURES.iter().filter(|(_, level)| offer.level >= *level).map(|(name, _)| (*name).to_owned());
-    let supported = names().map(|name| SupportedFeatureKey { name, min_version: 0, max_version: 2 });
-    let finalized = names().map(|name| FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 });
+    let supported = features::of(offer).map(|&Feature { name, lowest, version, .. }| SupportedFeatureKey {
+        name: name.to_owned(),
+        min_version: lowest,
+        max_version: version,
+    });
+    let finalized = features::of(offer).map(|&Feature { name, version, .. }| FinalizedFeatureKey {
+        name: name.to_owned(),
+        max_version_level: version,
+        min_version_level: version,
+    });
     Response {
         supported_features: (version >= SUPPORTED_FEATURES_VERSION).then(|| supported.collect()),
         finalized_features_epoch: Some(offer.level.into()),

@@ -96,7 +96,10 @@ async fn find_all(
     all
 }
 
-fn describe_partition((id, partition): (PartitionId, &AgreedPartition), nodes: &Nodes) -> MetadataResponsePartition {
+pub(super) fn describe_partition(
+    (id, partition): (PartitionId, &AgreedPartition),
+    nodes: &Nodes,
+) -> MetadataResponsePartition {
     let leader = nodes.reachable_one(partition.leader.as_ref()).map(|(node, _)| node.number);
     let is_offline = |id: &&BrokerId| !nodes.all.iter().any(|node| node.id == **id && node.is_live);
     MetadataResponsePartition {

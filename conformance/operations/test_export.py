@@ -3,6 +3,7 @@
 import gzip
 import json
 import os
+import re
 import signal
 import subprocess
 from datetime import date
@@ -175,6 +176,29 @@ def test_removed_messages_are_reported_and_a_new_stream_is_refused(server, folde
     server.create("weather")
     result = server.try_admin("export", "weather", "--to", folder)
     assert (result.returncode, "an earlier stream `weather`" in result.stderr) == (1, True)
+
+
+def test_a_loss_is_reported_beside_a_wider_gap_without_a_file_and_without_a_later_message(server, folder):
+    def empty():
+        return httpx.post(f"{server.url}/v1/streams/weather/empty", **PLAIN_HTTP)
+
+    server.admin("streams", "alter", "weather", "--partitions", "2")
+    server.publish("[1, 2]", "application/json", ack="all", partition="0")
+    assert empty().is_success
+    server.publish("3", "application/json", ack="all", partition="0")
+    assert "removed" not in server.try_admin("export", "weather", "--to", folder).stderr
+    for partition in "01":
+        server.publish("[4, 5]", "application/json", ack="all", partition=partition)
+    assert empty().is_success
+    server.publish("6", "application/json", ack="all", partition="0")
+    aborted = Transactional(server, "station")
+    for _ in range(5):
+        aborted.write("aborted")
+    assert (empty().status_code, len(server.messages())) == (409, 1)
+    aborted.end(commit=False)
+    server.publish("7", "application/json", ack="all", partition="0")
+    warnings = server.try_admin("export", "weather", "--to", folder).stderr
+    assert re.findall(r"from (\d) up to (\d) were removed", warnings) == [("3", "5"), ("0", "2")], warnings
 
 
 def test_a_partition_stops_at_damage_unless_the_user_skips_it(server, folder):

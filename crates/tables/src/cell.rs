@@ -8,10 +8,10 @@ use liftbridge_schemas::DataType;
 use parquet::basic::{LogicalType, TimeUnit, Type as Physical};
 
 /// Readers of Parquet have no decimals with more digits. Those become text.
-const DECIMAL_DIGITS_MAX: usize = 38;
+pub(crate) const DECIMAL_DIGITS_MAX: usize = 38;
 pub(crate) const DECIMAL_BYTES: i32 = 16;
-/// A floating-point number keeps this many digits, and whole numbers up to this one.
-const DOUBLE_DIGITS: usize = 17;
+/// A double keeps each number with this many digits, and integers up to this one.
+const DOUBLE_DIGITS: usize = 15;
 const DOUBLE_WHOLE_MAX: u128 = 1 << 53;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -94,15 +94,25 @@ fn micros(time: NaiveDateTime) -> Option<Parsed> {
     })
 }
 
+/// Whether it is an integer that a double may round.
+pub(crate) fn is_large_integer(json: &str) -> bool {
+    let is_integer = || json.strip_prefix('-').unwrap_or(json).bytes().all(|byte| byte.is_ascii_digit());
+    json.len() > DOUBLE_DIGITS
+        && is_integer()
+        && !json.parse::<i128>().is_ok_and(|whole| whole.unsigned_abs() <= DOUBLE_WHOLE_MAX)
+}
+
 /// Only a string can be `NaN` or infinite.
 fn double(text: &str, is_string: bool) -> Option<Parsed> {
+    fn digits(text: &str) -> impl Iterator<Item = u8> {
+        let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit)
+    }
     let number = text.parse().ok().filter(|number: &f64| number.is_finite() || is_string)?;
-    let is_exact = match text.parse::<i128>() {
-        Ok(whole) => whole.unsigned_abs() <= DOUBLE_WHOLE_MAX,
-        Err(_) => {
-            let digits = text.split(['e', 'E']).next().unwrap_or_default().trim_matches(['-', '0', '.']);
-            digits.bytes().filter(u8::is_ascii_digit).count() <= DOUBLE_DIGITS
-        }
+    let is_exact = match digits(text).count() {
+        0 => true,
+        ..=DOUBLE_DIGITS if number.is_normal() => true,
+        count => digits(&format!("{number:.*e}", count.min(DECIMAL_DIGITS_MAX) - 1)).eq(digits(text)),
     };
     Some(Parsed { cell: Cell::Double(number), is_exact })
 }
@@ -125,9 +135,18 @@ mod tests {
 
     #[test]
     fn a_value_that_loses_digits_is_not_exact() {
-        let exact = ["10.357019999999999", "-0.000125", "1e300", "9007199254740992", "1.500000000000000000000"];
+        let exact = [
+            "10.357019999999999",
+            "-0.000125",
+            "1e300",
+            "9007199254740992",
+            "1.500000000000000000000",
+            "0.10000000000000001",
+            "0.0",
+        ];
         assert!(exact.iter().all(|json| parse(&DataType::Double, json).unwrap().1));
-        assert!(["9007199254740993", "0.123456789012345678"].iter().all(|it| !parse(&DataType::Double, it).unwrap().1));
+        let rounded = ["9007199254740993.0", "0.123456789012345699", "99999999999999.99", "1e-400"];
+        assert!(rounded.iter().all(|json| !parse(&DataType::Double, json).unwrap().1));
         assert_eq!(parse(&DataType::Double, "1e999"), None);
         assert_eq!(parse(&DataType::Instant, r#""1970-01-01T01:00:00.0000015+01:00""#), Some((Cell::Long(1), false)));
     }

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use liftbridge_ingest_formats::JsonMember;
 use liftbridge_schemas::DataField;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
@@ -12,6 +11,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 
 use crate::columns::Columns;
+use crate::layout::Placed;
 use crate::row::{HEAD, Row, TAIL};
 
 /// The memory of the rows that wait for their row group.
@@ -25,12 +25,6 @@ pub(crate) struct ParquetFile {
     field_count: usize,
     bytes_max: usize,
     is_full: bool,
-}
-
-/// A member of a value, and its column if it has one.
-pub(crate) struct Placed<'a> {
-    pub(crate) member: JsonMember<'a>,
-    pub(crate) column: Option<usize>,
 }
 
 impl ParquetFile {
@@ -47,9 +41,11 @@ impl ParquetFile {
     /// `members` is `None` if the value is no object. Returns whether a part of the value is in the column `_rest`.
     pub(crate) fn add(&mut self, row: &Row<'_>, members: Option<Vec<Placed<'_>>>) -> Result<bool, ParquetError> {
         let (is_object, mut is_filled, mut rest) = (members.is_some(), vec![false; self.field_count], Vec::new());
-        for Placed { member, column } in members.into_iter().flatten() {
+        for Placed { member, column, is_converted } in members.into_iter().flatten() {
             let free = column.filter(|column| !std::mem::replace(&mut is_filled[*column], true));
-            if !free.map_or(member.json == "null", |column| self.columns.put_json(HEAD.len() + column, member.json)) {
+            let has_fitted =
+                free.map_or(member.json == "null", |column| self.columns.put_json(HEAD.len() + column, member.json));
+            if is_converted || !has_fitted {
                 rest.push(member);
             }
         }

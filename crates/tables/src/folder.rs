@@ -1,7 +1,7 @@
 //! The folder of an export. The name of each file has its partition and its first and last offset. A file gets that
 //! name when it is durable, so the names alone say how far the export has come.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -26,6 +26,9 @@ struct Description {
     /// In nanoseconds. It tells the stream from an earlier one of its name.
     created: Option<i64>,
     columns: Vec<DataField>,
+    /// The columns with an integer that a double would round.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    large_integers: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -54,9 +57,13 @@ impl Folder {
                 return other(format!("an earlier stream `{}`, or of another cluster's", found.stream));
             }
             Some(found) => found,
-            None if ends.is_empty() => {
-                Description { format: FORMAT, stream: source.stream.to_owned(), created, columns: Vec::new() }
-            }
+            None if ends.is_empty() => Description {
+                format: FORMAT,
+                stream: source.stream.to_owned(),
+                created,
+                columns: Vec::new(),
+                large_integers: BTreeSet::new(),
+            },
             None => return other(format!("an unknown stream, because `{DESCRIPTION}` is missing")),
         };
         let folder = Self { path: path.to_owned(), handle, description, ends };
@@ -68,6 +75,10 @@ impl Folder {
 
     pub(crate) fn columns(&self) -> &[DataField] {
         &self.description.columns
+    }
+
+    pub(crate) fn large_integers(&self) -> &BTreeSet<String> {
+        &self.description.large_integers
     }
 
     pub(crate) fn has_files(&self) -> bool {
@@ -84,9 +95,14 @@ impl Folder {
     }
 
     /// Gives the written file its name. Its columns are stored first, so that later files keep them.
-    pub(crate) fn keep(&mut self, name: FileName, columns: Vec<DataField>) -> Result<PathBuf, TableError> {
-        if !self.has_files() || columns != self.description.columns {
-            self.description.columns = columns;
+    pub(crate) fn keep(
+        &mut self,
+        name: FileName,
+        columns: Vec<DataField>,
+        large_integers: &BTreeSet<String>,
+    ) -> Result<PathBuf, TableError> {
+        if !self.has_files() || columns != self.columns() || large_integers != self.large_integers() {
+            (self.description.columns, self.description.large_integers) = (columns, large_integers.clone());
             let new = self.path.join(NEW_DESCRIPTION);
             let text = serde_json::to_vec(&self.description).map_err(TableError::at(&new))?;
             let written = File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()));

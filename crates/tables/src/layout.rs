@@ -3,11 +3,12 @@
 //! Invariant: a column that is in a file keeps its name, and its type only becomes wider. So a query over all files
 //! finds each field in one column.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use liftbridge_ingest_formats::{JsonMember, json_string};
 use liftbridge_schemas::{DataField, DataType, RecordType};
 
+use crate::cell::{DECIMAL_DIGITS_MAX, is_large_integer};
 use crate::row::{Content, HEAD, TAIL};
 
 /// Further fields get no column. Some messages have ids as names.
@@ -19,6 +20,10 @@ const RECORD_FIELDS_MAX: usize = 2000;
 const SCHEMAS_MAX: usize = 1024;
 /// Texts that stand for "no value" among numbers. They do not make a column of numbers one of texts.
 const BLANKS: [&str; 7] = ["", "NA", "N/A", "n/a", "NaN", "null", "-"];
+/// Nor do other texts, if there are this many numbers for each.
+const NUMBERS_FOR_A_TEXT: u64 = 100;
+/// For integers beyond 64 bits.
+const HUGE: DataType = DataType::Decimal { precision: DECIMAL_DIGITS_MAX, scale: 0 };
 
 #[derive(Debug)]
 pub(crate) struct Layout {
@@ -28,6 +33,8 @@ pub(crate) struct Layout {
     taken_names: HashSet<String>,
     /// For each schema, the column of each field. `None` = the field has none.
     schemas: BTreeMap<(i32, RecordType), HashMap<String, Option<usize>>>,
+    /// These columns never become doubles. Readers would round their integers, which are usually ids.
+    large_integers: BTreeSet<String>,
     /// Whether it has changed since [`Self::fix`].
     has_grown: bool,
 }
@@ -35,27 +42,37 @@ pub(crate) struct Layout {
 #[derive(Debug)]
 struct Column {
     field: DataField,
-    certainty: Certainty,
+    /// What was seen of it. `None` once a file has it.
+    sample: Option<Sample>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Certainty {
-    /// Only [`BLANKS`] were seen, so any type can take its place.
-    Blank,
-    /// No file has it yet.
-    Open,
-    Written,
+/// Texts without a schema are only counted. They do not change the type until [`Layout::settle`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Sample {
+    /// Without [`BLANKS`].
+    texts: u64,
+    others: u64,
+}
+
+/// A member of a value, and its column.
+pub(crate) struct Placed<'a> {
+    pub(crate) member: JsonMember<'a>,
+    /// `None` = no column takes it.
+    pub(crate) column: Option<usize>,
+    /// Whether it is a text in a column of numbers. `_rest` must then keep how it was written.
+    pub(crate) is_converted: bool,
 }
 
 impl Layout {
     /// With the columns that earlier files have.
-    pub(crate) fn new(written: Vec<DataField>) -> Self {
+    pub(crate) fn new(written: Vec<DataField>, large_integers: BTreeSet<String>) -> Self {
         let own = HEAD.into_iter().chain(TAIL).map(|(name, _)| name.to_owned());
         Self {
             positions: written.iter().enumerate().map(|(position, it)| (it.name.clone(), position)).collect(),
             taken_names: own.chain(written.iter().map(|it| it.name.to_lowercase())).collect(),
-            columns: written.into_iter().map(|field| Column { field, certainty: Certainty::Written }).collect(),
+            columns: written.into_iter().map(|field| Column { field, sample: None }).collect(),
             schemas: BTreeMap::new(),
+            large_integers,
             has_grown: false,
         }
     }
@@ -64,25 +81,41 @@ impl Layout {
         self.has_grown
     }
 
+    pub(crate) fn large_integers(&self) -> &BTreeSet<String> {
+        &self.large_integers
+    }
+
     /// The columns for the next file.
     pub(crate) fn fix(&mut self) -> Vec<DataField> {
         self.has_grown = false;
-        self.columns.iter_mut().for_each(|column| column.certainty = Certainty::Written);
+        self.columns.iter_mut().for_each(|column| column.sample = None);
         self.columns.iter().map(|column| column.field.clone()).collect()
     }
 
-    /// Makes room for the members of a value, and returns the column of each. `None` = no column takes it.
-    pub(crate) fn place(&mut self, content: Content<'_>, members: &[JsonMember<'_>]) -> Vec<Option<usize>> {
+    /// Ends the sample. A column in which texts are not rare gets a type that holds them.
+    pub(crate) fn settle(&mut self) {
+        for Column { field: DataField { data_type, .. }, sample } in &mut self.columns {
+            let Some(Sample { texts: texts @ 1.., others }) = *sample else { continue };
+            if !is_number(data_type) || others / texts < NUMBERS_FOR_A_TEXT {
+                *data_type = if fits_text(data_type) { DataType::Text } else { DataType::Json };
+            }
+        }
+    }
+
+    /// Makes room for the members of a value, and gives each its column.
+    pub(crate) fn place<'a>(&mut self, content: Content<'_>, members: Vec<JsonMember<'a>>) -> Vec<Placed<'a>> {
         let Content::Decoded(decoded, DataType::Record(fields)) = content else {
-            return members.iter().map(|member| self.place_by_value(member)).collect();
+            return members.into_iter().map(|member| self.place_by_value(member)).collect();
         };
         let schema = (decoded.schema_id, decoded.record);
         let known = self.schemas.remove(&schema).unwrap_or_else(|| {
-            fields.iter().map(|it| (it.name.clone(), self.admit(&it.name, &it.data_type, Certainty::Open))).collect()
+            fields.iter().map(|it| (it.name.clone(), self.admit(&it.name, &it.data_type))).collect()
         });
-        let place =
-            |member: &JsonMember<'_>| known.get(&*member.name).copied().unwrap_or_else(|| self.place_by_value(member));
-        let places = members.iter().map(place).collect();
+        let place = |member: JsonMember<'a>| match known.get(&*member.name) {
+            Some(&column) => Placed { member, column, is_converted: false },
+            None => self.place_by_value(member),
+        };
+        let places = members.into_iter().map(place).collect();
         if self.schemas.len() == SCHEMAS_MAX {
             self.schemas.clear();
         }
@@ -91,49 +124,73 @@ impl Layout {
     }
 
     /// Without a schema, objects and arrays stay JSON, and so does a text that looks like a time.
-    fn place_by_value(&mut self, JsonMember { name, json }: &JsonMember<'_>) -> Option<usize> {
-        let is_blank = || json.len() <= 6 && json_string(json).is_some_and(|text| BLANKS.contains(&&*text));
-        let (data_type, certainty) = match json.as_bytes().first()? {
-            b'n' => return None,
-            b'"' if is_blank() => (DataType::Text, Certainty::Blank),
-            b'"' => (DataType::Text, Certainty::Open),
-            b't' | b'f' => (DataType::Boolean, Certainty::Open),
-            b'{' | b'[' => (DataType::Json, Certainty::Open),
-            _ if json.parse::<i64>().is_ok() => (DataType::Long, Certainty::Open),
-            _ => (DataType::Double, Certainty::Open),
+    fn place_by_value<'a>(&mut self, member: JsonMember<'a>) -> Placed<'a> {
+        let (name, json) = (&*member.name, member.json);
+        let column = match json.as_bytes().first() {
+            None | Some(b'n') => None,
+            Some(b'"') => self.place_text(name, json),
+            Some(b't' | b'f') => self.admit(name, &DataType::Boolean),
+            Some(b'{' | b'[') => self.admit(name, &DataType::Json),
+            _ if is_large_integer(json) => self.place_large_integer(name, json),
+            _ if json.parse::<i64>().is_ok() => self.admit(name, &DataType::Long),
+            _ if self.large_integers.contains(name) => None,
+            _ => self.admit(name, &DataType::Double),
         };
-        self.admit(name, &data_type, certainty)
+        let is_converted =
+            json.starts_with('"') && column.is_some_and(|at| is_number(&self.columns[at].field.data_type));
+        Placed { member, column, is_converted }
     }
 
-    fn admit(&mut self, name: &str, data_type: &DataType, certainty: Certainty) -> Option<usize> {
-        let Some(&position) = self.positions.get(name) else { return self.add(name, data_type, certainty) };
-        let column = &mut self.columns[position];
-        let old = &column.field.data_type;
-        let new = match (column.certainty, certainty) {
-            (_, Certainty::Blank) => return matches!(old, DataType::Text | DataType::Json).then_some(position),
-            (Certainty::Blank, _) => data_type.clone(),
-            _ if old == data_type => return Some(position),
-            (Certainty::Written, _) => wider(old, data_type)?,
-            (Certainty::Open, _) => wider(old, data_type).unwrap_or(if fits_text(old) && fits_text(data_type) {
-                DataType::Text
-            } else {
-                DataType::Json
-            }),
-        };
-        self.has_grown |= new != *old;
-        column.field.data_type = new;
-        if column.certainty == Certainty::Blank {
-            column.certainty = Certainty::Open;
+    fn place_text(&mut self, name: &str, json: &str) -> Option<usize> {
+        let position = self.positions.get(name).copied().or_else(|| self.add(name, &DataType::Text))?;
+        let Column { field, sample } = &mut self.columns[position];
+        if let Some(sample) = sample {
+            sample.texts += u64::from(!json_string(json).is_some_and(|text| BLANKS.contains(&&*text)));
+        }
+        let is_a_number = || json_string(json).is_some_and(|text| text.parse().is_ok_and(f64::is_finite));
+        let fits =
+            matches!(field.data_type, DataType::Text | DataType::Json) || is_number(&field.data_type) && is_a_number();
+        fits.then_some(position)
+    }
+
+    fn place_large_integer(&mut self, name: &str, json: &str) -> Option<usize> {
+        if self.positions.get(name).is_some_and(|at| self.columns[*at].field.data_type == DataType::Double) {
+            return None;
+        }
+        let data_type = if json.parse::<i64>().is_ok() { DataType::Long } else { HUGE };
+        let position = self.admit(name, &data_type)?;
+        if [DataType::Long, HUGE].contains(&self.columns[position].field.data_type)
+            && !self.large_integers.contains(name)
+        {
+            self.large_integers.insert(name.to_owned());
         }
         Some(position)
     }
 
-    fn add(&mut self, name: &str, data_type: &DataType, certainty: Certainty) -> Option<usize> {
+    fn admit(&mut self, name: &str, data_type: &DataType) -> Option<usize> {
+        let position = self.positions.get(name).copied().or_else(|| self.add(name, data_type))?;
+        let Column { field: DataField { data_type: old, .. }, sample } = &mut self.columns[position];
+        sample.iter_mut().for_each(|sample| sample.others += 1);
+        let new = match sample {
+            _ if old == data_type => return Some(position),
+            None => wider(old, data_type)?,
+            Some(Sample { others: 1, .. }) => data_type.clone(),
+            Some(_) if fits_text(old) && fits_text(data_type) => wider(old, data_type).unwrap_or(DataType::Text),
+            Some(_) => wider(old, data_type).unwrap_or(DataType::Json),
+        };
+        self.has_grown |= new != *old;
+        *old = new;
+        Some(position)
+    }
+
+    fn add(&mut self, name: &str, data_type: &DataType) -> Option<usize> {
         let position = self.columns.len();
         let has_room = position < COLUMNS_MAX && (1..=NAME_BYTES_MAX).contains(&name.len());
         (has_room && self.taken_names.insert(name.to_lowercase())).then_some(())?;
-        self.columns
-            .push(Column { field: DataField { name: name.to_owned(), data_type: data_type.clone() }, certainty });
+        self.columns.push(Column {
+            field: DataField { name: name.to_owned(), data_type: data_type.clone() },
+            sample: Some(Sample::default()),
+        });
         self.positions.insert(name.to_owned(), position);
         self.has_grown = true;
         Some(position)
@@ -148,6 +205,7 @@ fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
         (Json, _) => Json,
         (Text, _) if fits_text(new) => Text,
         (Int | Long, Int | Long) => Long,
+        (Int | Long, other) | (other, Int | Long) if *other == HUGE => HUGE,
         (Int | Long | Float | Double, Int | Long | Float | Double) => Double,
         (List(old), List(new)) => List(wider(old, new)?.into()),
         (Map(old), Map(new)) => Map(wider(old, new)?.into()),
@@ -163,6 +221,10 @@ fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
         }
         _ => return None,
     })
+}
+
+fn is_number(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Long | DataType::Double) || *data_type == HUGE
 }
 
 /// Whether the text of each value says what the value is.

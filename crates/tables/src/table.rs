@@ -7,7 +7,7 @@ use liftbridge_schemas::DataField;
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::error::TableError;
-use crate::file::{ParquetFile, Placed};
+use crate::file::ParquetFile;
 use crate::folder::{FileName, Folder};
 use crate::layout::Layout;
 use crate::row::{Content, Row};
@@ -63,7 +63,17 @@ impl Table {
     /// When the folder has another export, or is in use.
     pub fn open(folder: &Path, source: &Source<'_>, file_bytes_max: usize) -> Result<Self, TableError> {
         let folder = Folder::open(folder, source)?;
-        Ok(Self { layout: Layout::new(folder.columns().to_vec()), folder, file_bytes_max, open: None })
+        Ok(Self {
+            layout: Layout::new(folder.columns().to_vec(), folder.large_integers().clone()),
+            folder,
+            file_bytes_max,
+            open: None,
+        })
+    }
+
+    /// Whether the export has a finished file.
+    pub fn has_files(&self) -> bool {
+        self.folder.has_files()
     }
 
     /// The offset after the last finished file of a partition.
@@ -73,7 +83,7 @@ impl Table {
 
     /// Makes room for a value that will be written. If all fields are seen before, all files get the same columns.
     pub fn expect(&mut self, content: Content<'_>) {
-        self.layout.place(content, &content.members().unwrap_or_default());
+        self.layout.place(content, content.members().unwrap_or_default());
     }
 
     /// Adds a row. Returns the file before it, if the row begins a new one.
@@ -81,14 +91,14 @@ impl Table {
     /// # Errors
     /// When the disk refuses. The rows since the last finished file are not written then.
     pub fn write(&mut self, row: &Row<'_>) -> Result<Option<FinishedFile>, TableError> {
-        let members = row.content.members();
-        let places = self.layout.place(row.content, members.as_deref().unwrap_or_default());
+        if self.layout.has_grown() {
+            self.layout.settle();
+        }
+        let placed = row.content.members().map(|members| self.layout.place(row.content, members));
         let is_over = |open: &OpenFile| open.parquet.is_full() || open.name.partition != row.partition;
         let finished =
             if self.layout.has_grown() || self.open.as_ref().is_some_and(is_over) { self.finish()? } else { None };
         let mut open = self.open.take().map_or_else(|| self.begin(row), Ok)?;
-        let placed =
-            members.map(|all| all.into_iter().zip(places).map(|(member, column)| Placed { member, column }).collect());
         let has_rest =
             open.parquet.add(row, placed).map_err(|error| TableError::at(&self.folder.unfinished())(error))?;
         (open.name.last, open.rows) = (row.offset, open.rows + 1);
@@ -115,7 +125,7 @@ impl Table {
         };
         let bytes = parquet.finish().map_err(TableError::at(&self.folder.unfinished()))?;
         let has_new_columns = self.folder.has_files() && columns != self.folder.columns();
-        let path = self.folder.keep(name, columns)?;
+        let path = self.folder.keep(name, columns, self.layout.large_integers())?;
         Ok(Some(FinishedFile { path, bytes, rows, rows_with_rest, undecoded_rows, has_new_columns }))
     }
 }

@@ -48,7 +48,7 @@ fn values_that_were_expected_share_one_file_and_lose_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = open(folder.path());
     let values = [
-        plain(r#"{"rain": 0, "gust": "NA", "id": 7, "tags": {"a": [1]}, "none": null}"#),
+        plain(r#"{"rain": 2, "gust": "NA", "id": 7, "tags": {"a": [1]}, "none": null}"#),
         plain(r#"{"rain": 0.5, "gust": 20, "id": "x7", "ID": 1, "_time": 2, "rain": 3}"#),
         plain("no JSON"),
         Content::Plain(b"\xff"),
@@ -59,7 +59,7 @@ fn values_that_were_expected_share_one_file_and_lose_nothing() {
     values.iter().for_each(|value| table.expect(*value));
     let [file] = &write(&mut table, values)[..] else { panic!("one file") };
     let expected = [
-        r#"rain=0.0 id="7" tags="{"a": [1]}" _rest="{"gust":"NA"}""#,
+        r#"rain=2.0 id="7" tags="{"a": [1]}" _rest="{"gust":"NA"}""#,
         r#"rain=0.5 gust=20 id="x7" _rest="{"ID":1,"_time":2,"rain":3}""#,
         r#"_value="no JSON""#,
         "_value_bytes=[255]",
@@ -81,6 +81,25 @@ fn a_written_column_only_becomes_wider_also_in_a_later_run() {
     assert_eq!(Vec::from_iter(files.iter().map(rows)), expected);
     assert_eq!(Vec::from_iter(files.iter().map(|file| file.has_new_columns)), [false, true, true]);
     assert!(files[1].path.ends_with("00000-00000000000000000003-00000000000000000004.parquet"));
+}
+
+#[test]
+fn rare_texts_leave_a_column_of_numbers_as_it_is() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = open(folder.path());
+    let texts = [r#"{"n": "error"}"#, r#"{"n": "1e3"}"#].map(plain);
+    texts.into_iter().chain([plain(r#"{"n": 0.5}"#); 200]).for_each(|value| table.expect(value));
+    assert_eq!(rows(&write(&mut table, texts)[0]), [r#"_rest="{"n":"error"}""#, r#"n=1000.0 _rest="{"n":"1e3"}""#]);
+}
+
+#[test]
+fn a_large_integer_is_never_in_a_column_of_doubles() {
+    let folder = tempfile::tempdir().unwrap();
+    write(&mut open(folder.path()), [plain(r#"{"id": 9007199254740993, "x": 0.5}"#)]);
+    let later = [r#"{"id": 1.5, "x": 9007199254740993}"#, r#"{"id": 18446744073709551615}"#, r#"{"id": 7}"#];
+    let files = write(&mut open(folder.path()), later.map(plain));
+    let expected = [vec![r#"_rest="{"id":1.5,"x":9007199254740993}""#], vec!["id=18446744073709551615.", "id=7."]];
+    assert_eq!(Vec::from_iter(files.iter().map(rows)), expected);
 }
 
 #[test]

@@ -3,17 +3,20 @@
 //! A round exports one partition after the other, up to the ends that they had at its start. So one file is open at a
 //! time, however many partitions there are.
 
+mod losses;
 mod report;
 mod rows;
 
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use liftbridge_client::{Client, Offset, PartitionId, PartitionName, StreamInfo, SubscribeError};
+use liftbridge_client::{Client, Offset, PartitionId, StreamInfo, SubscribeError};
 use liftbridge_tables::{Row, Source, Table};
 
+use self::losses::{Gaps, Losses};
 use self::report::Report;
 use self::rows::Rows;
 use crate::commands::partitions::readable_end;
@@ -58,6 +61,9 @@ struct Export<'a> {
     arguments: &'a ExportArguments,
     client: &'a Client,
     table: Table,
+    /// How far this run has read each partition. That is beyond its files if the last offsets had no message.
+    reached: BTreeMap<PartitionId, Offset>,
+    losses: Losses<'a>,
     report: Report<'a>,
 }
 
@@ -65,7 +71,8 @@ pub(crate) async fn run(arguments: &ExportArguments, client: &Client, output: &m
     let stream = find_stream(client, &arguments.stream).await?;
     let source = Source { stream: &stream.name, created_at: stream.created_at };
     let table = Table::open(&arguments.to, &source, arguments.file_size.try_into().unwrap_or(usize::MAX))?;
-    let mut export = Export { arguments, client, table, report: Report::new(output) };
+    let losses = Losses::new(client, &arguments.stream);
+    let mut export = Export { arguments, client, table, reached: BTreeMap::new(), losses, report: Report::new(output) };
     let outcome = tokio::select! {
         outcome = export.rounds(&stream) => outcome,
         Ok(()) = stop_signal() => if arguments.follow { Ok(()) } else { Err(Failure::Interrupted) },
@@ -88,8 +95,9 @@ fn ends_export(failure: &Failure) -> bool {
 
 impl Export<'_> {
     async fn rounds(&mut self, stream: &StreamInfo) -> Result<(), Failure> {
+        let mut is_first = !self.table.has_files();
         loop {
-            match self.round(stream).await {
+            match self.round(stream, std::mem::take(&mut is_first)).await {
                 Err(failure) if self.arguments.follow && !ends_export(&failure) => self.report.tell(&failure),
                 Ok(()) if self.arguments.follow => {}
                 outcome => return outcome,
@@ -98,16 +106,18 @@ impl Export<'_> {
         }
     }
 
-    /// A partition that cannot be read does not hold up the others.
-    async fn round(&mut self, first_seen: &StreamInfo) -> Result<(), Failure> {
+    /// A partition that cannot be read does not hold up the others. The first round of an export does not miss the
+    /// messages that were removed before it.
+    async fn round(&mut self, first_seen: &StreamInfo, is_first: bool) -> Result<(), Failure> {
         let (client, name) = (self.client, &first_seen.name);
         let stream = self.find_again(first_seen).await?;
         let ends = stream::iter(&stream.partitions).map(async |it| (it.id, readable_end(client, name, it.id).await));
         let (mut parts, mut failed_count) = (Vec::new(), 0);
         for (partition, end) in ends.buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>().await {
-            let start = self.table.end_of(partition.get()).unwrap_or_default();
+            let start =
+                self.table.end_of(partition.get()).max(self.reached.get(&partition).copied()).unwrap_or_default();
             match end {
-                Ok(end) if end < start => self.check_log_end(partition, start).await,
+                Ok(end) if end < start => self.losses.check_end(&self.report, partition, start).await,
                 Ok(end) => parts.extend((start < end).then_some(Part { partition, offsets: start..end })),
                 Err(failure) => failed_count += self.pass_over(failure)?,
             }
@@ -117,8 +127,10 @@ impl Export<'_> {
         self.sample(&mut rows, &parts).await;
         for Part { partition, offsets } in parts {
             self.find_again(first_seen).await?;
-            let exported = self.export(&mut rows, partition, offsets).await;
+            let mut gaps = Gaps::new(is_first);
+            let exported = self.export(&mut rows, partition, offsets, &mut gaps).await;
             self.finish_file()?;
+            self.losses.check_gaps(&self.report, partition, gaps).await;
             failed_count += exported.map_or_else(|failure| self.pass_over(failure), |()| Ok(0))?;
         }
         self.report.bar.finish_and_clear();
@@ -166,16 +178,11 @@ impl Export<'_> {
         rows: &mut Rows<'_>,
         partition: PartitionId,
         mut left: Range<Offset>,
+        gaps: &mut Gaps,
     ) -> Result<(), Failure> {
-        let mut widest_gap = (self.table.end_of(partition.get()).is_some()).then_some(left.start..left.start);
         loop {
             let outcome = rows.read(partition, left.clone(), |row| {
-                let gap = left.start..row.offset;
-                widest_gap = Some(match widest_gap.take() {
-                    Some(widest) if gap.end.since(gap.start) > widest.end.since(widest.start) => gap,
-                    // The messages before the first file are not missed.
-                    widest => widest.unwrap_or(row.offset..row.offset),
-                });
+                gaps.note(left.start..row.offset);
                 self.report.bar.inc(row.offset.next().since(left.start));
                 left.start = row.offset.next();
                 self.table.write(row)?.map_or(Ok(()), |file| self.report.file(&file)).map(ControlFlow::Continue)
@@ -189,35 +196,13 @@ impl Export<'_> {
                     left.start = next;
                 }
                 outcome => {
-                    self.check_gap(partition, widest_gap.unwrap_or_default()).await;
-                    return outcome;
+                    outcome?;
+                    self.reached.insert(partition, left.end);
+                    gaps.note(left);
+                    return Ok(());
                 }
             }
         }
-    }
-
-    /// Compaction and transactions leave gaps too. Only the start of the log tells whether retention was faster.
-    async fn check_gap(&self, partition: PartitionId, gap: Range<Offset>) {
-        let explain = async || self.client.explain_partition(&self.arguments.stream, partition).await.ok()?.log;
-        if !gap.is_empty() && explain().await.is_some_and(|log| log.log_start > gap.start) {
-            let (name, Range { start, end }) = (self.name_of(partition), gap);
-            self.report.warn(&format!("{name}: the offsets from {start} up to {end} were removed before their export"));
-        }
-    }
-
-    async fn check_log_end(&self, partition: PartitionId, exported: Offset) {
-        let explained = self.client.explain_partition(&self.arguments.stream, partition).await;
-        if let Some(log) = explained.ok().and_then(|it| it.log).filter(|log| log.log_end < exported) {
-            let (name, end) = (self.name_of(partition), log.log_end);
-            self.report.warn(&format!(
-                "{name} ends at offset {end}, and its files at {exported}: it has lost messages, and new ones with those \
-                 offsets are not exported. Delete its files from there on"
-            ));
-        }
-    }
-
-    fn name_of(&self, partition: PartitionId) -> PartitionName {
-        PartitionName { stream: self.arguments.stream.clone(), partition }
     }
 
     fn finish_file(&mut self) -> Result<(), Failure> {

@@ -49,7 +49,7 @@ impl<'a> Report<'a> {
         let text = || format!("{}  {rows} rows  {}", printable(&view.file), readable_size(bytes));
         self.bar.suspend(|| self.output.result(&view, text))?;
         if file.has_new_columns {
-            self.warn("this file has new or wider columns: read the folder with `union_by_name` or `mergeSchema`");
+            self.warn("this file has new or wider columns: read the folder by the names of the columns, with `union_by_name` in DuckDB");
         }
         Ok(())
     }

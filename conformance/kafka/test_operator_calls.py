@@ -60,7 +60,7 @@ def test_the_passwords_of_a_user_are_set_and_deleted_one_by_one(wire):
     salted = {"iterations": 4096, "salt": b"salt", "salted_password": bytes(32)}
     assert (known(), alter(deletions=[old])) == (91, [91])
     assert alter([old | salted | {"iterations": 10}]) + alter([old | salted | {"mechanism": 7}]) == [93, 33]
-    assert alter([old | salted], [strong]) == [92]
+    assert alter([old | salted, strong | salted | {"salted_password": bytes(64)}]) == [92]
     assert alter([old | salted]) + alter([strong | salted | {"salted_password": bytes(64)}]) == [0, 0]
     wait_until(lambda: known() == [(1, 4096), (2, 4096)], "both passwords")
     assert alter(deletions=[old]) + alter(deletions=[strong]) == [0, 0]
@@ -79,7 +79,7 @@ def test_partitions_come_in_pages(broker, wire):
     assert [it for page in pages[2:] for it in page] == [("paged-b", 0, [1, 2]), ("paged-c", 3, [])]
 
 
-def test_a_user_of_kafkas_tools_logs_in_everywhere_and_needs_the_rights(start_server):
+def test_a_user_of_kafkas_tools_logs_in_everywhere_and_needs_the_rights(start_server, tmp_path):
     server = start_server({"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"})
 
     def login(user, mechanism):
@@ -91,9 +91,11 @@ def test_a_user_of_kafkas_tools_logs_in_everywhere_and_needs_the_rights(start_se
         result(admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, info, f"{user}-secret".encode())]))
 
     root = Admin(server, **login("root", "PLAIN"))
+    server.environment |= {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
+    (tmp_path / "password").write_text("an-earlier-secret")
+    server.admin("users", "add", "ada", "--new-password-file", tmp_path / "password")
     put(root, "ada")
     root.create("orders")
-    server.environment |= {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
     server.admin("acl", "add", "ada", "--allow", "write", "--stream", "orders")
     for mechanism in ["SCRAM-SHA-512", "PLAIN"]:
         produce(server, "orders", ["v"], **login("ada", mechanism))

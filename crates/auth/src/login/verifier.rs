@@ -32,7 +32,8 @@ pub enum ScramHash {
 }
 
 impl ScramHash {
-    const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+    /// Both of them.
+    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// The name of the mechanism.
     pub const fn mechanism(self) -> &'static str {
@@ -193,7 +194,7 @@ impl Verifiers {
         self.0.iter().find(|verifier| verifier.hash == hash)
     }
 
-    /// The verifier that a plain password is checked against.
+    /// The verifier of the shortest hash.
     pub fn first(&self) -> &Verifier {
         &self.0[0]
     }

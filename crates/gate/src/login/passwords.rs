@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use liftbridge_auth::{Found, Identity, Network, Password, ScramHash, Source, StoreError, UserStore, Verifier};
+use liftbridge_auth::{
+    Found, Identity, Network, Password, ScramHash, Source, StoreError, UserStore, Verifier, Verifiers,
+};
 use parking_lot::Mutex;
 
 use crate::gate::Shared;
@@ -135,19 +137,27 @@ impl Visitor {
             return Ok(login);
         }
         let Record { found, mut login } = self.look_up(name, Some(password)).await?;
-        let (verifier, reason) = match found {
+        // Kafka's tools can give each mechanism its own password. Decoys make all wrong ones take the same time.
+        let each = |own: Option<&Verifiers>| {
+            Some(
+                ScramHash::ALL
+                    .map(|hash| own.and_then(|it| it.get(hash).cloned()).unwrap_or_else(|| gate.decoy(name, hash))),
+            )
+        };
+        let (verifiers, reason) = match found {
             Found::Accepted { groups, .. } => {
                 login.identity.groups = groups.into();
                 (None, WRONG_PASSWORD)
             }
-            Found::Verifiers(verifiers) => (Some(verifiers.first().clone()), WRONG_PASSWORD),
-            Found::Refused => (Some(gate.decoy(name, ScramHash::Sha256)), WRONG_PASSWORD),
-            Found::Unknown => (Some(gate.decoy(name, ScramHash::Sha256)), UNKNOWN_USER),
+            Found::Verifiers(verifiers) => (each(Some(&verifiers)), WRONG_PASSWORD),
+            Found::Refused => (each(None), WRONG_PASSWORD),
+            Found::Unknown => (each(None), UNKNOWN_USER),
         };
-        if let Some(verifier) = verifier {
+        if let Some(verifiers) = verifiers {
             let (place, password) = (queue_for(&gate.logins.derivations).await?, password.clone());
             // The place goes with the work, because that goes on if the client leaves.
-            let derived = tokio::task::spawn_blocking(move || (verifier.accepts(&password), place).0).await;
+            let derive = move || (verifiers.iter().any(|it| it.accepts(&password)), place).0;
+            let derived = tokio::task::spawn_blocking(derive).await;
             derived.unwrap_or(false).then_some(()).ok_or(Failure::Wrong(reason))?;
         }
         gate.logins.failures.lock().on_success(name, self.network());

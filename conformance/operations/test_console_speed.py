@@ -99,6 +99,6 @@ def test_an_export_of_ten_times_the_size_takes_no_more_memory(large, tmp_path):
         seconds, peaks[stream] = time.monotonic() - began, int(measured.stderr.split()[-1]) * 1024
         size = sum(map(os.path.getsize, (tmp_path / stream).iterdir()))
         print(f"{stream}: {count / seconds:.0f} rows a second, {peaks[stream] / MIB:.0f} MiB of memory, {size / MIB:.0f} MiB of files")
-        totals = duckdb.sql(f"select count(*), sum(n) from '{tmp_path / stream}/*.parquet'").fetchone()
+        [totals] = duckdb.sql(f"select count(*), sum(n) from '{tmp_path / stream}/*.parquet'").fetchall()
         assert totals == (count, count * (count - 1) // 2)
     assert max(peaks.values()) < 1.5 * peaks["short"], peaks

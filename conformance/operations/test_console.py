@@ -220,7 +220,7 @@ def test_values_keep_every_digit_and_byte(page, server):
         page.get_by_role("link", name="Download").click()
     assert download.value.path().read_bytes() == large
     press(page, "Send again")
-    expect(page.get_by_text("Stored at")).to_be_visible()
+    expect(page.get_by_role("link", name="partition 0, offset 2")).to_be_visible()
     copy = CLIENT.get(f"{server.url}/console/api/value?stream=weather&partition=0&offset=2")
     assert copy.content == large and copy.headers["content-type"] == "application/octet-stream"
 

@@ -143,8 +143,10 @@ def test_an_export_has_no_formula_and_can_be_published_again(server):
     first, second, third = csv.DictReader(text.splitlines())
     assert [first[f"value.{name}"] for name in ["=name", "temp", "who.city"]] == ["'=1+1", "-3.5", "Zürich;@x"]
     assert ',-3.5,"",,"Zürich;@x",' in text
-    assert (second["value"], third["value_base64"]) == ("'+cmd", "/w==")
+    assert (second["value"], third["value_hex"]) == ("'+cmd", "0xff")
+    assert ["X-Liftbridge-Format", "raw"] in json.loads(third["headers"])
     server.publish(b"\x81\xa1a\x01", "application/octet-stream", ack="all")
+    assert export(server).text.endswith('"{""a"":1}",0x81a16101,\n')
     lines = export(server, format="ndjson").content
     server.create("copy")
     url, headers = f"{server.url}/v1/streams/copy/publish?as=messages&ack=all", {"Content-Type": "application/x-ndjson"}

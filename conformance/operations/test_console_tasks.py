@@ -240,7 +240,7 @@ def test_create_and_configure_a_stream(user, site):
     user.sees_column("Partitions", "Partition", numbers(4))
     shown = site.shown("streams", "describe", name)
     own = {it["name"]: it["value"] for it in shown["settings"] if it["own"]}
-    assert own == {"retention-max-age": "720h", "retention-max-bytes": str(1 << 30), "compact-enabled": "true"}
+    assert own == {"retention-max-age": "720h", "retention-max-bytes": "1GiB", "compact-enabled": "true"}
     assert (shown["subject"], len(shown["partitions"][3]["replicas"])) == (f"shop.{name}", 3)
 
 
@@ -253,7 +253,7 @@ def test_empty_and_delete_a_stream(user, site):
     user.open(name)
     user.tab("Partitions")
     user.press("Empty")
-    user.sees("All its messages are deleted for good: 30,")
+    user.sees("All its messages are deleted for good: about 30,")
     user.fill("Type its name", name)
     user.press("Empty")
     user.sees_column("Partitions", "First offset", ["10"] * 3)

@@ -93,6 +93,8 @@ pub struct PartitionUse {
     pub offsets: Range<Offset>,
     /// How many of them can have a message. Takeovers skip offsets.
     pub messages: u64,
+    /// How many later offsets are committed, and wait for the end of a transaction.
+    pub held_back: u64,
     /// The bytes on the leader's disk.
     pub stored_bytes: u64,
 }

@@ -6278,6 +6278,8 @@ pub struct PartitionUse {
     pub stored_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub messages: u64,
+    #[prost(uint64, tag = "6")]
+    pub held_back: u64,
 }
 /// What one server keeps of a group.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -10,6 +10,7 @@ use liftbridge_types::{Offset, PartitionId};
 
 use crate::broker::AdminCalls;
 use crate::errors::EmptyError;
+use crate::reports::{PartitionUse, ReportTopic};
 use crate::requests::EmptyStream;
 
 /// How many partitions wait for the metadata at once.
@@ -26,6 +27,11 @@ impl AdminCalls<'_> {
         ranges.await.into_iter().map(|((_, partition), offsets)| (partition, offsets)).collect()
     }
 
+    /// How many of these offsets can have a message. Takeovers skip offsets.
+    pub fn count_of(self, stream: &str, partition: PartitionId, offsets: &Range<Offset>) -> u64 {
+        self.node.count_of(stream, partition, offsets)
+    }
+
     /// Removes the messages that readers can get now, and returns the number of their offsets. Those offsets are
     /// committed, and no open transaction is among them. So only their ends must come from the leaders.
     ///
@@ -37,18 +43,21 @@ impl AdminCalls<'_> {
             return Err(EmptyError::Reserved);
         }
         let agreed = self.broker.kafka().awaited_stream(&name).await.ok_or(EmptyError::NotFound)?;
-        let mut ranges = self.readable_offsets(&Authorized::internal(()), &agreed).await;
-        if let Some((partition, _)) = agreed.numbered_partitions().find(|(id, _)| !ranges.contains_key(id)) {
-            return Err(EmptyError::NoLeader { partition });
+        let reports = self.survey(&Authorized::internal(()), ReportTopic::Stream(agreed.id)).await;
+        let details = reports.into_iter().filter_map(|(_, report)| report.ok()??.stream);
+        let mut uses = BTreeMap::from_iter(details.flat_map(|it| it.partitions).map(|it| (it.partition, it)));
+        for (partition, _) in agreed.numbered_partitions() {
+            if uses.get(&partition).ok_or(EmptyError::NoLeader { partition })?.held_back > 0 {
+                return Err(EmptyError::NotDecided { partition });
+            }
         }
-        ranges.retain(|_, offsets| !offsets.is_empty());
-        let counts = ranges.iter().map(|(partition, offsets)| self.node.count_of(&name, *partition, offsets));
-        let count = counts.fold(0, u64::saturating_add);
-        let trim = |(partition, offsets): (PartitionId, Range<Offset>)| {
+        uses.retain(|_, it| !it.offsets.is_empty());
+        let count = uses.values().map(|it| it.messages).fold(0, u64::saturating_add);
+        let trim = |PartitionUse { partition, offsets, .. }| {
             let partition = PartitionName { stream: agreed.name.clone(), stream_id: agreed.id, partition };
             self.broker.reach(Command::TrimPartition(TrimPartition { partition, start: offsets.end }))
         };
-        let trims = stream::iter(Vec::from_iter(ranges.into_iter().map(trim))).buffer_unordered(TRIMS_AT_ONCE);
+        let trims = stream::iter(Vec::from_iter(uses.into_values().map(trim))).buffer_unordered(TRIMS_AT_ONCE);
         let known = |rejection: &_| matches!(rejection, Rejection::StreamNotFound).then_some(EmptyError::NotFound);
         trims.try_collect().await.map(|()| count).map_err(|error| error.translate(EmptyError::Metadata, known))
     }

@@ -140,9 +140,11 @@ impl AdminCalls<'_> {
         let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
         let ranges = self.node.led_committed(led.map(|replica| (id, replica.route().partition)).collect()).await;
         let partitions = ranges.into_iter().filter_map(|((_, partition), offsets)| {
-            let stored_bytes = stream.partition(partition)?.replica()?.published_state().stored_bytes();
+            let replica = stream.partition(partition)?.replica()?;
+            let (status, stored_bytes) = (replica.status(), replica.published_state().stored_bytes());
+            let held_back = status.high_watermark.since(status.decided.decided_end);
             let messages = self.node.count_of(stream.name.as_str(), partition, &offsets);
-            Some(PartitionUse { partition, offsets, messages, stored_bytes })
+            Some(PartitionUse { partition, offsets, messages, held_back, stored_bytes })
         });
         StreamDetails { partitions: partitions.collect(), rates: self.node.histories.traffic.lock().rates_of(id) }
     }

@@ -10,6 +10,7 @@ use liftbridge_types::StreamName;
 use crate::broker::StreamCalls;
 use crate::errors::AddPartitionsError;
 use crate::requests::AddPartitions;
+use crate::streams::Inflow;
 
 impl StreamCalls<'_> {
     /// The request to give a stream this many partitions, with the subjects that the new ones will listen on.
@@ -48,8 +49,9 @@ impl StreamCalls<'_> {
             return Err(AddPartitionsError::DiskFull { place });
         }
         // The gate has not seen the subject of a stream that was created since.
-        if stream_id.is_none() || stream_id != self.broker.agreed(name.as_str()).map(|stream| stream.id) {
-            return Err(AddPartitionsError::NotFound);
+        let stream = self.broker.agreed(name.as_str()).filter(|stream| Some(stream.id) == stream_id);
+        if Inflow::of(&stream.ok_or(AddPartitionsError::NotFound)?.overrides.topic_configs) == Some(Inflow::Link) {
+            return Err(AddPartitionsError::Mirror);
         }
         let command = Command::AddPartitions(metadata::AddPartitions { name: name.clone(), partitions });
         self.broker.reach(command).await.map_err(|error| {

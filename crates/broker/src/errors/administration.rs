@@ -16,6 +16,9 @@ pub enum AddPartitionsError {
     /// There is no such stream.
     #[error("stream not found")]
     NotFound,
+    /// The link would take further partitions for strays, and stop.
+    #[error("the stream is a mirror, and gets the partitions of its source: add them there")]
+    Mirror,
     /// The number is too small or too large.
     #[error(transparent)]
     Count(Rejection),
@@ -36,6 +39,7 @@ pub enum AddPartitionsError {
 classes!(AddPartitionsError, metadata Metadata {
     Self::Reserved => BadName.because("reserved"),
     Self::NotFound => NotFound.because("no-stream"),
+    Self::Mirror => WrongState.because("readonly"),
     Self::Count(_) => Invalid.because("partition-count"),
     Self::Level(_) => WrongState.because("feature-level"),
     Self::DiskFull { .. } => Full.because("disk-full"),
@@ -274,6 +278,12 @@ pub enum EmptyError {
         /// The first such partition.
         partition: liftbridge_types::PartitionId,
     },
+    /// A transaction that commits later must still have all its messages.
+    #[error("partition {partition} has an open transaction, so nothing was removed: wait for its end, or abort it")]
+    NotDecided {
+        /// The first such partition.
+        partition: liftbridge_types::PartitionId,
+    },
     /// The cluster cannot decide at the moment. Some partitions may be empty.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
@@ -283,4 +293,5 @@ classes!(EmptyError, metadata Metadata {
     Self::NotFound => NotFound.because("no-stream"),
     Self::Reserved => Invalid.because("reserved"),
     Self::NoLeader { .. } => Unavailable.because("no-leader"),
+    Self::NotDecided { .. } => WrongState.because("transaction-open"),
 });

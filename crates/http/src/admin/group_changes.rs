@@ -5,10 +5,12 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use liftbridge_auth::Action;
-use liftbridge_broker::{CursorName, Fetch, FetchGoal, Isolation, KafkaMove, MoveKafkaGroup, SetCursor, StartPosition};
+use liftbridge_auth::{Action, Resource};
+use liftbridge_broker::{
+    Broker, CursorName, Fetch, FetchGoal, Isolation, KafkaMove, MoveKafkaGroup, SetCursor, StartPosition,
+};
 use liftbridge_gate::Need;
-use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, cursor_of_group, parse_time};
+use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, StreamName, cursor_of_group, parse_time};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -38,6 +40,7 @@ pub(crate) struct Target {
 
 /// The new position in each partition of a stream.
 pub(crate) struct Targets {
+    stream: StreamName,
     stream_id: StreamId,
     pub(crate) offsets: BTreeMap<PartitionId, Offset>,
     readable: BTreeMap<PartitionId, Range<Offset>>,
@@ -105,17 +108,19 @@ pub(crate) async fn targets(Caller { broker, gate }: &Caller, target: &Target) -
     };
     let offsets =
         stream::iter(Vec::from_iter(chosen.iter().map(|(id, _)| find(*id)))).buffered(AT_ONCE).try_collect().await?;
-    Ok(Targets { stream_id: stream.id, offsets, readable })
+    Ok(Targets { stream: stream.name.clone(), stream_id: stream.id, offsets, readable })
 }
 
 impl Targets {
     /// The answer to a move from these positions. It says how many offsets the move skips, and how many it repeats.
-    pub(crate) fn shown(&self, before: &BTreeMap<PartitionId, Offset>) -> Value {
+    pub(crate) fn shown(&self, broker: &Broker, before: &BTreeMap<PartitionId, Offset>) -> Value {
         let (mut skipped, mut repeated, mut rows) = (0_u64, 0_u64, Vec::new());
         for (partition, to) in &self.offsets {
             let (from, readable) = (before.get(partition), self.readable.get(partition).cloned().unwrap_or_default());
             let next = from.copied().unwrap_or_default().min(readable.end).max(readable.start);
-            (skipped, repeated) = (skipped.saturating_add(to.since(next)), repeated.saturating_add(next.since(*to)));
+            let count = |offsets| broker.admin().count_of(self.stream.as_str(), *partition, &offsets);
+            skipped = skipped.saturating_add(count(next.min(*to)..*to));
+            repeated = repeated.saturating_add(count(next.min(*to)..next));
             rows.push(json!({ "partition": partition.get(), "from": from.map(|it| it.get()), "to": to.get() }));
         }
         json!({ "partitions": rows, "skipped": skipped, "repeated": repeated })
@@ -133,7 +138,8 @@ pub(super) async fn move_group(
     check_is_idle(&group)?;
     let targets = targets(caller, &target).await?;
     let own = group.lags().filter(|lag| lag.stream.as_str() == target.stream);
-    let mut answer = targets.shown(&own.filter_map(|lag| Some((lag.partition, lag.position?))).collect());
+    let mut answer =
+        targets.shown(&caller.broker, &own.filter_map(|lag| Some((lag.partition, lag.position?))).collect());
     if !target.preview {
         let moves = targets.offsets.iter().map(|(partition, to)| KafkaMove {
             stream: target.stream.clone(),
@@ -143,6 +149,7 @@ pub(super) async fn move_group(
         carry_out(caller, &group, Some(targets.stream_id), moves.collect()).await?;
     }
     answer["protocol"] = group.protocol().into();
+    answer["is_new"] = (!group.exists()).into();
     Ok(answer)
 }
 
@@ -151,6 +158,10 @@ pub(super) async fn delete(caller: &Caller, id: &str, mut parameters: Parameters
     let group = Group::find(caller, id, &mut parameters).await?;
     group.check_exists()?;
     check_is_idle(&group)?;
+    // The gate's refusal would name the stream.
+    if !group.places.iter().all(|it| caller.gate.sees(Resource::stream(&it.stream))) {
+        return Err(Refusal::new(Code::Forbidden, "the group has a position in a stream that you may not read"));
+    }
     let moves =
         group.places.iter().map(|it| KafkaMove { stream: it.stream.clone(), partition: it.partition, offset: None });
     carry_out(caller, &group, None, moves.collect()).await

@@ -82,7 +82,7 @@ impl Group {
         Self { name, members, places, is_complete, state, survey }
     }
 
-    fn exists(&self) -> bool {
+    pub(super) fn exists(&self) -> bool {
         self.state.is_some() || !self.members.is_empty() || !self.places.is_empty() || self.lags().next().is_some()
     }
 

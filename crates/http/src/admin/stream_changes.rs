@@ -103,12 +103,6 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     let mut needed = rights.into_iter().filter(|(is_needed, _)| *is_needed);
     needed.try_for_each(|(_, action)| gate.confirm(&Need::on(action, name)))?;
     let stream = broker.kafka().awaited_stream(name).await.ok_or_else(|| Refusal::no_stream(name))?;
-    if let Some(partitions) =
-        wanted.partitions.map(NonZeroU32::get).filter(|it| *it as usize != stream.partitions.len())
-    {
-        let add = streams.request_partitions(name.to_owned(), partitions);
-        gate.change(add, |it| streams.add_partitions(it)).await?.map_err(|it| refused(name, &it))?;
-    }
     if let Some(count) = wanted.replicas.map(NonZeroU32::get).filter(|count| *count != stream.replica_count) {
         let change =
             MoveReplicas { change: ReplicaChange::OfStream { stream: name.to_owned(), count }, is_trial: false };
@@ -117,6 +111,13 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     if is_altered {
         let alter = AlterStream { name: name.to_owned(), changes: changes.set, unset: changes.unset };
         gate.change(alter, |it| streams.alter_stream(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    // Partitions cannot be removed, so they come after the changes that may be refused.
+    if let Some(partitions) =
+        wanted.partitions.map(NonZeroU32::get).filter(|it| *it as usize != stream.partitions.len())
+    {
+        let add = streams.request_partitions(name.to_owned(), partitions);
+        gate.change(add, |it| streams.add_partitions(it)).await?.map_err(|it| refused(name, &it))?;
     }
     if let Some(readonly) = wanted.readonly {
         let set = SetStreamReadonly { name: name.to_owned(), partitions: Vec::new(), readonly };

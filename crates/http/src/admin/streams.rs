@@ -74,6 +74,8 @@ pub(super) async fn list(Caller { broker, gate }: &Caller, mut parameters: Param
     }
     let streams = page.rows(&rows, |Row { stream, used, group_count, worst_lag }| {
         let settings = broker.admin().stream_settings(&question, stream.name.as_str()).unwrap_or_default();
+        let is_copy =
+            broker.kafka().stream(stream.name.as_str()).is_some_and(|it| it.overrides.topic_configs.is_mirror());
         json!({
             "name": stream.name.as_str(),
             "partition_count": stream.partitions.len(),
@@ -83,10 +85,17 @@ pub(super) async fn list(Caller { broker, gate }: &Caller, mut parameters: Param
             "retention": Vec::from_iter(settings.iter().filter_map(retention)),
             "group_count": group_count,
             "lag": worst_lag,
-            "states": BTreeSet::from_iter(stream.partitions.iter().filter_map(state)),
+            "states": BTreeSet::from_iter(stream.partitions.iter().filter_map(state).chain(is_copy.then_some("copy"))),
         })
     });
-    Ok(json!({ "count": rows.len(), "streams": streams, "missing": survey.missing }))
+    let unled =
+        rows.iter().flat_map(|row| &row.stream.partitions).filter(|it| it.leader.is_none() && !it.paused).count();
+    let missing = Vec::from_iter(survey.missing.iter().cloned().chain(uncounted(unled)));
+    Ok(json!({ "count": rows.len(), "streams": streams, "missing": missing }))
+}
+
+fn uncounted(partitions: usize) -> Option<String> {
+    (partitions > 0).then(|| format!("Partitions that are not counted, for lack of a leader: {partitions}."))
 }
 
 fn retention(applied: &AppliedSetting) -> Option<String> {
@@ -132,21 +141,20 @@ pub(super) async fn describe(caller: &Caller, name: &str, mut parameters: Parame
         "created": time_text(stream.created_at),
         "replicas": agreed.replica_count,
         "messages": uses.values().map(|it| it.messages).fold(0, u64::saturating_add),
+        "held_back": uses.values().map(|it| it.held_back).fold(0, u64::saturating_add),
         "bytes": uses.values().map(|it| it.stored_bytes).sum::<u64>(),
         "rates": rates,
         "rate_seconds": RATE_INTERVAL.as_secs(),
         "paused": stream.partitions.iter().any(|it| it.paused),
         "readonly": stream.partitions.iter().any(|it| it.readonly),
+        "copy": agreed.overrides.topic_configs.is_mirror(),
         "partition_count": stream.partitions.len(),
         "partitions": page.rows(&stream.partitions, |it| partition(it, uses.get(&it.id).copied())),
         "groups": Vec::from_iter(groups.chain(queues)),
         "settings": applied.map(|applied| settings::shown(&applied, &agreed.overrides)).unwrap_or_default(),
         "allowed": allowed(caller, Kind::Stream, name),
     });
-    let unknown = stream.partitions.len().saturating_sub(uses.len());
-    survey
-        .missing
-        .extend((unknown > 0).then(|| format!("Partitions that are not counted, for lack of a leader: {unknown}.")));
+    survey.missing.extend(uncounted(stream.partitions.len().saturating_sub(uses.len())));
     description["missing"] = survey.missing.into();
     Ok(description)
 }

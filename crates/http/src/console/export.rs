@@ -8,11 +8,10 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt as _, stream};
 use liftbridge_ingest_formats::{Cells, json_members, json_string, time_text};
 use liftbridge_types::PartitionId;
+use serde_json::json;
 use tokio::time::timeout;
 
 use super::call::Call;
@@ -93,9 +92,10 @@ impl Format {
     fn first_line(&self) -> Vec<u8> {
         let Self::Csv(columns) = self else { return Vec::new() };
         let fields = columns.iter().map(|name| format!("value.{name}"));
-        let names =
-            ["partition", "offset", "time", "producer_time", "key", "key_base64"].map(str::to_owned).into_iter();
-        let names = names.chain(fields).chain(["value", "value_base64", "decode_error"].map(str::to_owned));
+        let names = ["partition", "offset", "time", "producer_time", "key", "key_hex", "headers"]
+            .map(str::to_owned)
+            .into_iter();
+        let names = names.chain(fields).chain(["value", "value_hex", "decode_error"].map(str::to_owned));
         // Without the byte order mark, Excel does not read the file as UTF-8.
         format!("\u{feff}{}\n", Vec::from_iter(names.map(|name| text_cell(&name))).join(",")).into_bytes()
     }
@@ -106,20 +106,30 @@ fn csv_row(partition: u32, found: &Match, columns: &[String]) -> String {
     let Match { record, decoded } = found;
     let mut cells = vec![partition.to_string(), record.offset.to_string(), time_text(record.time)];
     cells.push(found.producer_time().map(time_text).unwrap_or_default());
-    cells.extend(text_or_base64(record.key.as_deref()));
+    let key = record.key.as_deref();
+    cells.push(key.and_then(as_text).map(text_cell).unwrap_or_default());
+    cells.push(key.filter(|key| as_text(key).is_none()).map(hex).unwrap_or_default());
+    let text_or_hex = |bytes: &[u8]| as_text(bytes).map_or_else(|| hex(bytes), str::to_owned);
+    let headers = Vec::from_iter(record.headers.iter().map(|it| [text_or_hex(&it.name), text_or_hex(&it.value)]));
+    cells.push(if headers.is_empty() { String::new() } else { text_cell(&json!(headers).to_string()) });
     let members = found.text().and_then(json_members).unwrap_or_default();
     cells.extend(columns.iter().map(|path| field(&members, path).map(field_cell).unwrap_or_default()));
-    cells.extend(text_or_base64((!found.is_null()).then(|| decoded.json().map_or(&record.value[..], str::as_bytes))));
+    cells.push(found.text().filter(|_| !found.is_null()).map(text_cell).unwrap_or_default());
+    // Bytes can look like MessagePack by chance, so only a schema replaces them.
+    let has_text = as_text(&record.value).is_some() || matches!(decoded, DecodedValue::Schema(_));
+    cells.push(if has_text { String::new() } else { hex(&record.value) });
     cells.push(if let DecodedValue::Failed(reason) = decoded { text_cell(reason) } else { String::new() });
     cells.join(",") + "\n"
 }
 
-fn text_or_base64(bytes: Option<&[u8]>) -> [String; 2] {
-    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| STANDARD.encode(bytes))) {
-        Some(Ok(text)) => [text_cell(text), String::new()],
-        Some(Err(base64)) => [String::new(), text_cell(&base64)],
-        None => Default::default(),
-    }
+fn as_text(bytes: &[u8]) -> Option<&str> {
+    std::str::from_utf8(bytes).ok()
+}
+
+/// Base64 can begin with `+`, which a spreadsheet takes for a formula.
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|it| char::from_digit(it.into(), 16));
+    "0x".chars().chain(digits).collect()
 }
 
 /// A number of JSON is no formula, so a negative one gets no mark.

@@ -98,7 +98,7 @@ pub(super) async fn move_queue(call: &Call<'_>, target: Target) -> Result<Value,
         return Err(failed("the queue does not read this stream"));
     }
     let targets = targets(&call.client(), &target).await?;
-    let answer = targets.shown(&own.iter().map(|it| (it.head.id.place.partition, it.oldest)).collect());
+    let answer = targets.shown(broker, &own.iter().map(|it| (it.head.id.place.partition, it.oldest)).collect());
     if !target.preview {
         let places = own.iter().map(|it| it.head.id.place);
         let to = SeekTo::Offsets(places.filter_map(|it| Some((it, *targets.offsets.get(&it.partition)?))).collect());

@@ -169,20 +169,21 @@ fn lag(wire: v1::ReportedLag) -> Option<GroupLag> {
 }
 
 fn wire_details(StreamDetails { partitions, rates }: StreamDetails) -> v1::StreamDetails {
-    let partition = |PartitionUse { partition, offsets, messages, stored_bytes }| v1::PartitionUse {
+    let partition = |PartitionUse { partition, offsets, messages, held_back, stored_bytes }| v1::PartitionUse {
         partition: partition.get(),
         start: offsets.start.get(),
         end: offsets.end.get(),
         messages,
+        held_back,
         stored_bytes,
     };
     v1::StreamDetails { partitions: partitions.into_iter().map(partition).collect(), rates }
 }
 
 fn details(v1::StreamDetails { partitions, rates }: v1::StreamDetails) -> StreamDetails {
-    let partition = |v1::PartitionUse { partition, start, end, messages, stored_bytes }| {
+    let partition = |v1::PartitionUse { partition, start, end, messages, held_back, stored_bytes }| {
         let (partition, offsets) = (PartitionId::new(partition)?, Offset::new(start)..Offset::new(end));
-        Some(PartitionUse { partition, offsets, messages, stored_bytes })
+        Some(PartitionUse { partition, offsets, messages, held_back, stored_bytes })
     };
     StreamDetails { partitions: partitions.into_iter().filter_map(partition).collect(), rates }
 }

@@ -119,6 +119,7 @@ async fn a_mirror_keeps_its_data_when_its_source_is_created_again() {
 async fn a_source_that_has_lost_its_end_and_has_written_again_has_parted() {
     let (eu, us) = mirrored("").await;
     eu.publish("orders", "a").await;
+    us.assert_refuses("streams alter orders --partitions 2", "gets the partitions of its source").await;
     let earlier = TempDir::new().unwrap();
     eu.server.signal(rustix::process::Signal::STOP);
     damage::copy_tree(&eu.server.data.join("streams"), &earlier.path().join("streams"));

@@ -8,7 +8,8 @@ import { count, size } from "./text.js";
 /** @typedef {() => Promise<unknown>} Changed Draws the page anew. */
 /**
  * @typedef {{name: string, subject: string, allowed: string[], paused: boolean, readonly: boolean, messages: number,
- *   bytes: number, replicas: number, partition_count: number, groups: {id: string, lag: number}[]}} Stream
+ *   bytes: number, replicas: number, partition_count: number, groups: {id: string, lag: number}[], copy: boolean,
+ *   held_back: number, missing: string[]}} Stream
  */
 
 const FLAG = ["true", "false"];
@@ -100,11 +101,12 @@ export function changeSetting(stream, { name, value, readable, own }, changed) {
 }
 
 /** @param {Stream} stream */
-function lostMessages({ messages, bytes, groups }) {
+function lostMessages({ messages, held_back, bytes, groups, missing }) {
   const behind = groups.filter((it) => it.lag > 0);
   const named = behind.slice(0, 5).map((it) => `${it.id} (${count(it.lag)})`);
   return [
-    note(`All its messages are deleted for good: ${count(messages)}, with ${size(bytes)}.`, "warn"),
+    note(`All its messages are deleted for good: about ${count(messages + held_back)}, with ${size(bytes)}.`, "warn"),
+    missing.map((line) => note(`There may be more. ${line}`, "warn")),
     behind.length > 0 &&
       note(`Groups that have not read them all: ${named.join(", ")}${behind.length > 5 ? ", …" : "."}`, "warn"),
   ];
@@ -112,7 +114,7 @@ function lostMessages({ messages, bytes, groups }) {
 
 /** The buttons for what the user may do. @param {Stream} stream @param {Changed} changed */
 export function changes(stream, changed) {
-  const { name, subject, allowed, paused, readonly, replicas, partition_count } = stream;
+  const { name, subject, allowed, paused, readonly, copy, replicas, partition_count } = stream;
   const path = streamPath(name);
   /** @param {string} verb @param {string} text @param {(values: Values) => Promise<unknown>} change @param {unknown} [input] */
   const offer = (verb, text, change, input) => {
@@ -145,18 +147,21 @@ export function changes(stream, changed) {
   const copies = "With fewer replicas, fewer servers may fail before messages are lost.";
   return row(
     allowed.includes("AlterStream") &&
+      !copy &&
       offerNumber("Add partitions", order, "partitions", partition_count + 1, partition_count + 1),
     allowed.includes("MoveReplicas") && offerNumber("Change replicas", copies, "replicas", 1, replicas),
     allowed.includes("PauseStream") &&
       !paused &&
       offer("Pause", "Its partitions close, and their subscriptions end.", () => post("pause", { name })),
     allowed.includes("SetStreamReadonly") &&
+      !copy &&
       (readonly
         ? offer("Make writable", "The stream takes publishes again.", setReadonly)
         : offer("Make read-only", "The stream refuses publishes.", setReadonly)),
     allowed.includes("TrimPartition") && button("Empty", empty, { class: "bad" }),
     allowed.includes("DeleteStream") && button("Delete", remove, { class: "bad" }),
-    allowed.includes("Publish") && element("span", {}, link("Publish a message", "publish", { stream: name })),
+    copy && toned("It is a mirror, a mount or a restore, and takes no publishes.", "warn"),
+    allowed.includes("Publish") && !copy && element("span", {}, link("Publish a message", "publish", { stream: name })),
     toned(`Subject: ${subject}`, "quiet"),
   );
 }

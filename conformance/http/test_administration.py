@@ -24,12 +24,21 @@ def test_a_stream_is_created_changed_emptied_and_deleted(server, api):
     api.post("/streams/orders/publish/json?partition=2&ack=all", json=[1, 2, 3]).raise_for_status()
 
     described, shown = api.get("/streams/orders?skip=2").json(), server.shown("streams", "describe", "orders")
-    assert all(own.items() >= other.items() for own, other in zip(described["settings"], shown["settings"], strict=False))
-    assert [it["name"] for it in described["settings"] if it["own"]] == ["retention-max-age", "encryption", "schema-failures"]
+    assert all(
+        own.items() >= other.items() for own, other in zip(described["settings"], shown["settings"], strict=False)
+    )
+    assert [it["name"] for it in described["settings"] if it["own"]] == [
+        "retention-max-age",
+        "encryption",
+        "schema-failures",
+    ]
     assert (described["subject"], described["created"]) == (shown["subject"], shown["created"])
     assert [(it["partition"], it["start"], it["end"]) for it in described["partitions"]] == [(2, 0, 3)]
     listed = api.get("/streams?sort=messages").json()["streams"]
-    assert [(it["name"], it["messages"], it["retention"]) for it in listed] == [("orders", 3, ["1h"]), ("weather", 0, ["7d"])]
+    assert [(it["name"], it["messages"], it["retention"]) for it in listed] == [
+        ("orders", 3, ["1h"]),
+        ("weather", 0, ["7d"]),
+    ]
 
     server.admin("streams", "pause", "orders")
     assert [api.post("/streams/orders/empty").json()["removed"] for _ in range(2)] == [3, 0]
@@ -44,7 +53,11 @@ def test_a_wrong_request_changes_nothing(server, api):
         assert refusal(api.patch("/streams/weather", json=body)) == (400, "bad_body"), body
     assert refusal(api.patch("/streams/weather", json={"partitions": 2, "replicas": 3})) == (409, "conflict")
     server.admin("groups", "seek", "billing", "--stream", "weather", "--to", "earliest")
-    for answer in [api.post("/streams/__cursors/empty"), api.delete("/streams/__cursors"), api.delete("/streams/weather?x=1")]:
+    for answer in [
+        api.post("/streams/__cursors/empty"),
+        api.delete("/streams/__cursors"),
+        api.delete("/streams/weather?x=1"),
+    ]:
         assert answer.status_code == 400
     assert api.get("/streams/weather").json()["partition_count"] == 1
 
@@ -52,7 +65,9 @@ def test_a_wrong_request_changes_nothing(server, api):
 def test_a_group_is_moved_after_a_preview_and_deleted(server, api):
     server.publish("[1, 2, 3, 4]", "application/json", ack="all")
     path, wish = "/groups/a%2Fb", {"stream": "weather", "to": 3}
-    assert api.post(f"{path}/move", json=wish | {"preview": True}).json().items() >= {"skipped": 3, "is_new": True}.items()
+    assert (
+        api.post(f"{path}/move", json=wish | {"preview": True}).json().items() >= {"skipped": 3, "is_new": True}.items()
+    )
     assert refusal(api.get(path)) == (404, "not_found")
     for to, position in [(3, 3), ("end", 4), (99, 4), ("-1h", 0), ("1", 1)]:
         assert api.post(f"{path}/move", json=wish | {"to": to}).json()["partitions"][0]["to"] == position

@@ -29,7 +29,9 @@ def alter_quota(wire, entity, validate_only=False, **values):
 
 def quotas(wire, *components, strict=False):
     entries = wire.call("DescribeClientQuotas", 1, components=list(components), strict=strict).entries
-    return {frozenset(it.entity_name for it in entry.entity): {it.key: it.value for it in entry.values} for entry in entries}
+    return {
+        frozenset(it.entity_name for it in entry.entity): {it.key: it.value for it in entry.values} for entry in entries
+    }
 
 
 def test_quotas_are_set_filtered_and_removed(wire):
@@ -80,7 +82,9 @@ def test_partitions_come_in_pages(broker, wire):
 
 
 def test_a_user_of_kafkas_tools_logs_in_everywhere_and_needs_the_rights(start_server, tmp_path):
-    server = start_server({"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"})
+    server = start_server(
+        {"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"}
+    )
 
     def login(user, mechanism):
         sasl = {"sasl_mechanism": mechanism, "sasl_username": user, "sasl_password": f"{user}-secret"}
@@ -88,7 +92,9 @@ def test_a_user_of_kafkas_tools_logs_in_everywhere_and_needs_the_rights(start_se
 
     def put(admin, user):
         info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 8192)
-        result(admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, info, f"{user}-secret".encode())]))
+        result(
+            admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, info, f"{user}-secret".encode())])
+        )
 
     root = Admin(server, **login("root", "PLAIN"))
     server.environment |= {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
@@ -114,7 +120,9 @@ def test_kafkas_tools_show_and_change_what_the_command_line_shows(cluster):
     described = tool("ConfigCommand", cluster, "--describe", "--entity-type", "users")
     assert "producer_byte_rate=1048576" in described and "SCRAM-SHA-256=iterations=4096" in described
 
-    replicas = [line.split() for line in tool("MetadataQuorumCommand", cluster, "describe", "--replication").splitlines()]
+    replicas = [
+        line.split() for line in tool("MetadataQuorumCommand", cluster, "describe", "--replication").splitlines()
+    ]
     assert sorted(it[-1] for it in replicas[1:]) == ["Follower", "Follower", "Leader"]
     assert all(int(it[2]) > 1 for it in replicas[1:])
     features = tool("FeatureCommand", cluster, "describe")

@@ -151,5 +151,7 @@ def test_an_export_has_no_formula_and_can_be_published_again(server):
     server.create("copy")
     url, headers = f"{server.url}/v1/streams/copy/publish?as=messages&ack=all", {"Content-Type": "application/x-ndjson"}
     assert CLIENT.post(url, content=lines, headers=headers).json().get("published") == 4
-    values = [[(it.get("value"), it.get("value_base64")) for it in server.messages(name)] for name in ["weather", "copy"]]
+    values = [
+        [(it.get("value"), it.get("value_base64")) for it in server.messages(name)] for name in ["weather", "copy"]
+    ]
     assert values[0] == values[1]

@@ -1,7 +1,6 @@
 """The figures of the console and of `export` in `docs/performance.md`. They need `--full`, and `-s` shows them."""
 
 import json
-import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -33,7 +32,9 @@ def fill(client, stream, partitions, count):
     size = count // partitions // 10
 
     def publish(turn):
-        rows = ({"n": n, "city": f"city-{n % 500}", "temp": n % 400 / 10} for n in range(turn * size, (turn + 1) * size))
+        rows = (
+            {"n": n, "city": f"city-{n % 500}", "temp": n % 400 / 10} for n in range(turn * size, (turn + 1) * size)
+        )
         body = "\n".join(map(json.dumps, rows))
         client.post(f"/streams/{stream}/publish/json?partition={turn % partitions}", content=body).raise_for_status()
 
@@ -50,7 +51,9 @@ def large(request, tmp_path_factory):
         server.configure({"kafka.listen": kafka})
         server.start()
         with httpx.Client(base_url=f"{server.url}/v1", **PLAIN_HTTP) as client, ThreadPoolExecutor(32) as pool:
-            list(pool.map(lambda n: client.post("/streams", json={"name": f"s-{n}"}).raise_for_status(), range(STREAMS)))
+            list(
+                pool.map(lambda n: client.post("/streams", json={"name": f"s-{n}"}).raise_for_status(), range(STREAMS))
+            )
             fill(client, "wide", PARTITIONS, MESSAGES)
             fill(client, "long", 1, MESSAGES)
             fill(client, "short", 1, MESSAGES // 10)
@@ -92,13 +95,20 @@ def test_each_page_shows_within_a_second(large, page):  # noqa: F811
 def test_an_export_of_ten_times_the_size_takes_no_more_memory(large, tmp_path):
     peaks = {}
     for stream, count in {"short": MESSAGES // 10, "long": MESSAGES, "wide": MESSAGES}.items():
-        command = [large.programs / "liftbridge-admin", "--address", large.grpc, "export", stream, "--to", tmp_path / stream]
+        command = [
+            large.programs / "liftbridge-admin",
+            "--address",
+            large.grpc,
+            "export",
+            stream,
+            "--to",
+            tmp_path / stream,
+        ]
         began = time.monotonic()
         # A child of this process would begin with its peak.
         measured = subprocess.run(["/usr/bin/time", "--format=%M", *command], capture_output=True, check=True)
         seconds, peaks[stream] = time.monotonic() - began, int(measured.stderr.split()[-1]) * 1024
-        size = sum(map(os.path.getsize, (tmp_path / stream).iterdir()))
-        print(f"{stream}: {count / seconds:.0f} rows a second, {peaks[stream] / MIB:.0f} MiB of memory, {size / MIB:.0f} MiB of files")
+        print(f"{stream}: {count / seconds:.0f} rows a second, {peaks[stream] / MIB:.0f} MiB of memory")
         [totals] = duckdb.sql(f"select count(*), sum(n) from '{tmp_path / stream}/*.parquet'").fetchall()
         assert totals == (count, count * (count - 1) // 2)
     assert max(peaks.values()) < 1.5 * peaks["short"], peaks

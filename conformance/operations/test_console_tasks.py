@@ -210,7 +210,9 @@ def test_see_offsets_counts_and_sizes_of_partitions(user, site):
     user.sees_column("Partitions", "Messages", ["40"] * 3)
     user.sees_column("Partitions", "End", ["40"] * 3)
     user.sees_column("Partitions", "Size", [re.compile(r"^[1-9].* (B|KiB)$")] * 3)
-    user.sees_column("Partitions", "Leader", [it["leader"] for it in site.shown("streams", "describe", "steps")["partitions"]])
+    user.sees_column(
+        "Partitions", "Leader", [it["leader"] for it in site.shown("streams", "describe", "steps")["partitions"]]
+    )
 
 
 def test_see_who_reads_a_stream(user, site):
@@ -280,7 +282,9 @@ def test_manage_users_rules_and_quotas(user, site):
     name, rule = f"ada-{user.name}", f"allow ada-{user.name} read stream:steps"
 
     def status():
-        return httpx.get(f"{site.url}/v1/streams/steps/messages", auth=(name, "ada-secret-word"), **PLAIN_HTTP).status_code
+        return httpx.get(
+            f"{site.url}/v1/streams/steps/messages", auth=(name, "ada-secret-word"), **PLAIN_HTTP
+        ).status_code
 
     def add(button, verb, fields):
         user.press(button)

@@ -17,7 +17,9 @@ from confluent_kafka import Producer
 from observing.clients import Transactional
 from server import DEADLINE, PLAIN_HTTP
 
-WEATHER = Path(os.environ.get("LIFTBRIDGE_WEATHER_CSV", Path(__file__).parents[2] / "tests/data/nyc-weather-sample.csv"))
+WEATHER = Path(
+    os.environ.get("LIFTBRIDGE_WEATHER_CSV", Path(__file__).parents[2] / "tests/data/nyc-weather-sample.csv")
+)
 NUMBERS = ["temp", "dewp", "humid", "wind_dir", "wind_speed", "wind_gust", "precip", "pressure", "visib"]
 # Decimals make the sums independent of the order of the rows.
 SUMS = ", ".join(f"count({name}), sum({name}::double::decimal(18, 6))" for name in NUMBERS)
@@ -146,7 +148,9 @@ def test_no_committed_message_is_skipped_and_text_stays_text(new_server, folder)
         (None, None, "", None, False, False),
         (None, None, None, None, True, False),
     ]
-    heads = "select distinct _key, _key_bytes, epoch_ms(_producer_time), _headers->>'a', _headers->>'$.b.base64' from {}"
+    heads = (
+        "select distinct _key, _key_bytes, epoch_ms(_producer_time), _headers->>'a', _headers->>'$.b.base64' from {}"
+    )
     assert query(heads, folder) == [(None, b"\xfe", 1500, "1", "/w==")]
 
 

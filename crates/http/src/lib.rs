@@ -1,5 +1,5 @@
-//! The HTTP listener: health, readiness and metrics, the API for publishing, reading and administration, the REST API of schemas,
-//! and the web console.
+//! The HTTP listener: health, readiness and metrics, the API for publishing, reading and administration, the REST API
+//! of schemas, and the web console.
 //!
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 

@@ -89,7 +89,7 @@ impl Condition {
             (Some(text), _) if self.is_quoted => Some((**text).cmp(&self.wanted)),
             _ if self.is_quoted => None,
             (None, order) => order.or((json == self.wanted).then_some(Ordering::Equal)),
-            // Protobuf has its large numbers in quotes. Other texts, such as `NA`, are neither above nor below a number.
+            // Protobuf has large numbers in quotes. Other texts, such as `NA`, are neither above nor below a number.
             (Some(text), _) if number(&self.wanted).is_some() => order_of_numbers(text, &self.wanted),
             (Some(text), _) => Some((**text).cmp(&self.wanted)),
         };

@@ -1,4 +1,4 @@
-//! One step of a search in one partition. A leader reads only forward, so a step back reads the offsets before its edge.
+//! One step of a search in one partition. A leader reads only forward, so a step back begins before its edge.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

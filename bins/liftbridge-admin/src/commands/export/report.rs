@@ -46,7 +46,7 @@ impl<'a> Report<'a> {
             file: file.path.display().to_string(),
             counts: Counts { rows, bytes, rows_with_rest, undecoded_rows },
         };
-        let text = || format!("{}  {rows} rows  {}", printable(&view.file), readable_size(bytes));
+        let text = || format!("{}  rows: {rows}, size: {}", printable(&view.file), readable_size(bytes));
         self.bar.suspend(|| self.output.result(&view, text))?;
         if file.has_new_columns {
             self.warn("this file has new or wider columns: read the folder by the names of the columns, with `union_by_name` in DuckDB");

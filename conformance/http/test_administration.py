@@ -52,6 +52,9 @@ def test_a_wrong_request_changes_nothing(server, api):
     for body in [{}, {"partition": 2}, {"partitions": 2, "settings": {"retention-max-age": "soon"}}, [None, 2]]:
         assert refusal(api.patch("/streams/weather", json=body)) == (400, "bad_body"), body
     assert refusal(api.patch("/streams/weather", json={"partitions": 2, "replicas": 3})) == (409, "conflict")
+    too_many = {"partitions": 1_000_000, "settings": {"retention-max-age": "1s"}}
+    assert api.patch("/streams/weather", json=too_many).status_code == 400
+    assert not any(it["own"] for it in api.get("/streams/weather").json()["settings"])
     server.admin("groups", "seek", "billing", "--stream", "weather", "--to", "earliest")
     for answer in [
         api.post("/streams/__cursors/empty"),

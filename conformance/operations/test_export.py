@@ -203,6 +203,14 @@ def test_a_loss_is_reported_beside_a_wider_gap_without_a_file_and_without_a_late
     server.publish("7", "application/json", ack="all", partition="0")
     warnings = server.try_admin("export", "weather", "--to", folder).stderr
     assert re.findall(r"from (\d) up to (\d) were removed", warnings) == [("3", "5"), ("0", "2")], warnings
+    assert "removed" not in server.try_admin("export", "weather", "--to", folder).stderr
+
+
+def test_a_loss_is_reported_after_an_export_of_nothing(server, folder):
+    server.admin("export", "weather", "--to", folder)
+    server.publish("[1, 2]", "application/json", ack="all")
+    server.admin("streams", "truncate", "weather", "--before", "1", "--yes")
+    assert "from 0 up to 1 were removed" in server.try_admin("export", "weather", "--to", folder).stderr
 
 
 def test_a_partition_stops_at_damage_unless_the_user_skips_it(server, folder):

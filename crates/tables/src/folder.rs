@@ -1,5 +1,5 @@
 //! The folder of an export. The name of each file has its partition and its first and last offset. A file gets that
-//! name when it is durable, so the names alone say how far the export has come.
+//! name when it is durable, so the names say how far the export has come.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
@@ -29,6 +29,9 @@ struct Description {
     /// The columns with an integer that a double would round.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     large_integers: BTreeSet<String>,
+    /// How far a partition was read, where that is beyond its files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    passed: BTreeMap<u32, u64>,
 }
 
 #[derive(Debug)]
@@ -37,6 +40,7 @@ pub(crate) struct Folder {
     /// The folder itself. It is locked for as long as it is open.
     handle: File,
     description: Description,
+    is_new: bool,
     /// The offset after the last file of each partition.
     ends: BTreeMap<u32, Offset>,
 }
@@ -51,7 +55,9 @@ impl Folder {
         let ends = find_ends(path).map_err(TableError::at(path))?;
         let other = |other: String| Err(TableError::OtherExport { folder: path.to_owned(), other });
         let created = source.created_at.map(liftbridge_types::Timestamp::as_nanos);
-        let description = match read_description(&path.join(DESCRIPTION))? {
+        let found = read_description(&path.join(DESCRIPTION))?;
+        let is_new = found.is_none();
+        let description = match found {
             Some(found) if found.stream != source.stream => return other(format!("stream `{}`", found.stream)),
             Some(found) if found.created != created => {
                 return other(format!("an earlier stream `{}`, or of another cluster's", found.stream));
@@ -63,10 +69,14 @@ impl Folder {
                 created,
                 columns: Vec::new(),
                 large_integers: BTreeSet::new(),
+                passed: BTreeMap::new(),
             },
             None => return other(format!("an unknown stream, because `{DESCRIPTION}` is missing")),
         };
-        let folder = Self { path: path.to_owned(), handle, description, ends };
+        let folder = Self { path: path.to_owned(), handle, description, is_new, ends };
+        if is_new {
+            folder.describe()?;
+        }
         match fs::remove_file(folder.unfinished()) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(TableError::at(&folder.unfinished())(error)),
             _ => Ok(folder),
@@ -81,12 +91,24 @@ impl Folder {
         &self.description.large_integers
     }
 
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
     pub(crate) fn has_files(&self) -> bool {
         !self.ends.is_empty()
     }
 
     pub(crate) fn end_of(&self, partition: u32) -> Option<Offset> {
-        self.ends.get(&partition).copied()
+        self.ends.get(&partition).copied().max(self.description.passed.get(&partition).copied().map(Offset::new))
+    }
+
+    pub(crate) fn pass(&mut self, partition: u32, end: Offset) -> Result<(), TableError> {
+        if self.end_of(partition).unwrap_or_default() >= end {
+            return Ok(());
+        }
+        self.description.passed.insert(partition, end.get());
+        self.describe()
     }
 
     /// Where a file is written.
@@ -101,19 +123,23 @@ impl Folder {
         columns: Vec<DataField>,
         large_integers: &BTreeSet<String>,
     ) -> Result<PathBuf, TableError> {
-        if !self.has_files() || columns != self.columns() || large_integers != self.large_integers() {
+        if columns != self.columns() || large_integers != self.large_integers() {
             (self.description.columns, self.description.large_integers) = (columns, large_integers.clone());
-            let new = self.path.join(NEW_DESCRIPTION);
-            let text = serde_json::to_vec(&self.description).map_err(TableError::at(&new))?;
-            let written = File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()));
-            written.map_err(TableError::at(&new))?;
-            self.rename(&new, DESCRIPTION)?;
+            self.describe()?;
         }
         let FileName { partition, first, last } = name;
         let path =
             self.rename(&self.unfinished(), &format!("{partition:05}-{:020}-{:020}.parquet", first.get(), last.get()))?;
         self.ends.insert(partition, last.next());
         Ok(path)
+    }
+
+    fn describe(&self) -> Result<(), TableError> {
+        let new = self.path.join(NEW_DESCRIPTION);
+        let text = serde_json::to_vec(&self.description).map_err(TableError::at(&new))?;
+        let written = File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()));
+        written.map_err(TableError::at(&new))?;
+        self.rename(&new, DESCRIPTION).map(drop)
     }
 
     fn rename(&self, from: &Path, name: &str) -> Result<PathBuf, TableError> {

@@ -71,12 +71,20 @@ impl Table {
         })
     }
 
-    /// Whether the export has a finished file.
-    pub fn has_files(&self) -> bool {
-        self.folder.has_files()
+    /// Whether the folder had no export before.
+    pub fn is_new(&self) -> bool {
+        self.folder.is_new()
     }
 
-    /// The offset after the last finished file of a partition.
+    /// Notes that a partition has no further message before this offset. Its last file must be finished.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn pass(&mut self, partition: u32, end: Offset) -> Result<(), TableError> {
+        self.folder.pass(partition, end)
+    }
+
+    /// The offset at which the export of a partition goes on.
     pub fn end_of(&self, partition: u32) -> Option<Offset> {
         self.folder.end_of(partition)
     }

@@ -7,7 +7,6 @@ mod losses;
 mod report;
 mod rows;
 
-use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -61,8 +60,6 @@ struct Export<'a> {
     arguments: &'a ExportArguments,
     client: &'a Client,
     table: Table,
-    /// How far this run has read each partition. That is beyond its files if the last offsets had no message.
-    reached: BTreeMap<PartitionId, Offset>,
     losses: Losses<'a>,
     report: Report<'a>,
 }
@@ -72,7 +69,7 @@ pub(crate) async fn run(arguments: &ExportArguments, client: &Client, output: &m
     let source = Source { stream: &stream.name, created_at: stream.created_at };
     let table = Table::open(&arguments.to, &source, arguments.file_size.try_into().unwrap_or(usize::MAX))?;
     let losses = Losses::new(client, &arguments.stream);
-    let mut export = Export { arguments, client, table, reached: BTreeMap::new(), losses, report: Report::new(output) };
+    let mut export = Export { arguments, client, table, losses, report: Report::new(output) };
     let outcome = tokio::select! {
         outcome = export.rounds(&stream) => outcome,
         Ok(()) = stop_signal() => if arguments.follow { Ok(()) } else { Err(Failure::Interrupted) },
@@ -95,7 +92,7 @@ fn ends_export(failure: &Failure) -> bool {
 
 impl Export<'_> {
     async fn rounds(&mut self, stream: &StreamInfo) -> Result<(), Failure> {
-        let mut is_first = !self.table.has_files();
+        let mut is_first = self.table.is_new();
         loop {
             match self.round(stream, std::mem::take(&mut is_first)).await {
                 Err(failure) if self.arguments.follow && !ends_export(&failure) => self.report.tell(&failure),
@@ -114,8 +111,7 @@ impl Export<'_> {
         let ends = stream::iter(&stream.partitions).map(async |it| (it.id, readable_end(client, name, it.id).await));
         let (mut parts, mut failed_count) = (Vec::new(), 0);
         for (partition, end) in ends.buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>().await {
-            let start =
-                self.table.end_of(partition.get()).max(self.reached.get(&partition).copied()).unwrap_or_default();
+            let start = self.table.end_of(partition.get()).unwrap_or_default();
             match end {
                 Ok(end) if end < start => self.losses.check_end(&self.report, partition, start).await,
                 Ok(end) => parts.extend((start < end).then_some(Part { partition, offsets: start..end })),
@@ -197,9 +193,9 @@ impl Export<'_> {
                 }
                 outcome => {
                     outcome?;
-                    self.reached.insert(partition, left.end);
-                    gaps.note(left);
-                    return Ok(());
+                    gaps.note(left.clone());
+                    self.finish_file()?;
+                    return Ok(self.table.pass(partition.get(), left.end)?);
                 }
             }
         }

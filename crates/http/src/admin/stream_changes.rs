@@ -89,6 +89,7 @@ pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> 
 }
 
 /// The parts are changed one after the other. A part that is as wanted is left out, so a client can repeat the request.
+/// A refusal ends it. So partitions, which stay, come late, and settings, which can delete messages, even later.
 pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: Alteration) -> Result<(), Refusal> {
     let (streams, changes) = (broker.streams(), Changes::parse(wanted.settings)?);
     let is_altered = changes != Changes::default();
@@ -108,16 +109,15 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
             MoveReplicas { change: ReplicaChange::OfStream { stream: name.to_owned(), count }, is_trial: false };
         gate.change(change, |it| broker.admin().move_replicas(it)).await?.map_err(|it| refused(name, &it))?;
     }
-    if is_altered {
-        let alter = AlterStream { name: name.to_owned(), changes: changes.set, unset: changes.unset };
-        gate.change(alter, |it| streams.alter_stream(it)).await?.map_err(|it| refused(name, &it))?;
-    }
-    // Partitions cannot be removed, so they come after the changes that may be refused.
     if let Some(partitions) =
         wanted.partitions.map(NonZeroU32::get).filter(|it| *it as usize != stream.partitions.len())
     {
         let add = streams.request_partitions(name.to_owned(), partitions);
         gate.change(add, |it| streams.add_partitions(it)).await?.map_err(|it| refused(name, &it))?;
+    }
+    if is_altered {
+        let alter = AlterStream { name: name.to_owned(), changes: changes.set, unset: changes.unset };
+        gate.change(alter, |it| streams.alter_stream(it)).await?.map_err(|it| refused(name, &it))?;
     }
     if let Some(readonly) = wanted.readonly {
         let set = SetStreamReadonly { name: name.to_owned(), partitions: Vec::new(), readonly };

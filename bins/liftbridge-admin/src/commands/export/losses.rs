@@ -59,7 +59,7 @@ impl<'a> Losses<'a> {
         if let Some(Range { end, .. }) = self.log_of(report, partition).await.filter(|log| log.end < exported) {
             report.warn(&format!(
                 "{} ends at offset {end}, and its export at {exported}: it has lost messages, and new ones with those \
-                 offsets are not exported. Delete its files from there on, and start the export again",
+                 offsets are not exported. Export into a new folder",
                 self.name_of(partition)
             ));
         }

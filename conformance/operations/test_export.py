@@ -213,6 +213,18 @@ def test_a_loss_is_reported_after_an_export_of_nothing(server, folder):
     assert "from 0 up to 1 were removed" in server.try_admin("export", "weather", "--to", folder).stderr
 
 
+def test_skipped_damage_at_the_end_is_exported_after_its_repair(server, folder):
+    for value in ["before", "damaged"]:
+        server.publish(value, "text/plain", ack="all")
+    for old, new in [(b"damaged", b"DAMAGED"), (b"DAMAGED", b"damaged")]:
+        server.stop()
+        [log] = server.directory.glob("data/streams/*-weather/0/*.log")
+        log.write_bytes(log.read_bytes().replace(old, new))
+        server.start()
+        server.admin("export", "weather", "--to", folder, "--skip-damage")
+    assert query("select _value from {} order by _offset", folder) == [("before",), ("damaged",)]
+
+
 def test_a_partition_stops_at_damage_unless_the_user_skips_it(server, folder):
     for value in ["before", "damaged", "after"]:
         server.publish(value, "text/plain", ack="all")

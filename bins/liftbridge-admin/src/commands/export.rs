@@ -176,6 +176,7 @@ impl Export<'_> {
         mut left: Range<Offset>,
         gaps: &mut Gaps,
     ) -> Result<(), Failure> {
+        let mut has_skipped = false;
         loop {
             let outcome = rows.read(partition, left.clone(), |row| {
                 gaps.note(left.start..row.offset);
@@ -189,13 +190,14 @@ impl Export<'_> {
                 {
                     self.report.tell(&failure);
                     let Some(next) = go_on.filter(|next| *next > left.start) else { return Ok(()) };
-                    left.start = next;
+                    (left.start, has_skipped) = (next, true);
                 }
                 outcome => {
                     outcome?;
                     gaps.note(left.clone());
                     self.finish_file()?;
-                    return Ok(self.table.pass(partition.get(), left.end)?);
+                    // Damage at the end may be repaired before the next round.
+                    return if has_skipped { Ok(()) } else { Ok(self.table.pass(partition.get(), left.end)?) };
                 }
             }
         }

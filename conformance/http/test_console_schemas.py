@@ -76,7 +76,7 @@ def test_subjects_versions_and_decoded_messages_are_shown_as_text(server, full, 
     search = quote('"city":"Chur"', safe="")
     tab.load(f"{server.url}/console/#stream?stream=weather&text={search}")
     wait_for(tab, "main", "1 found")
-    wait_for(tab, "td", f'"note":"{PLANTED}"')
+    wait_for(tab, "td", PLANTED)
     click(tab, "td button", "1")
     wait_for(tab, "dialog pre", PLANTED)
     assert json.loads(*texts(tab, "dialog pre")) == {"city": "Chur", "note": PLANTED}

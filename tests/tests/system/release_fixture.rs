@@ -1,23 +1,28 @@
-//! The data directory and the archive of commit 30a54ce8 open whole.
+//! The data directories and the archives of earlier releases open whole. `fixtures/README.md` says what they have.
 
 use std::fs;
 use std::path::Path;
 
 use liftbridge_commitlog::BatchHeader;
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::transactions_client::TransactionsClient;
 use liftbridge_tests::admin::{admin, admin_offline};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
+
+use crate::exactly_once::transactions::{answer, end_visibly};
 
 /// How many readings each stream got.
 const READINGS: usize = 40;
 /// The folder that the fixture's metadata names as its archive.
 const OLD_ARCHIVE: &str = "/tmp/fx/archive";
 
-/// A copy of the fixture.
-fn release() -> TempDir {
+/// A copy of the fixture of the release with this commit.
+fn release(commit: &str) -> TempDir {
     let directory = TempDir::new().unwrap();
-    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/release-30a54ce8"), directory.path());
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/release-{commit}"));
+    damage::copy_tree(&fixture, directory.path());
     directory
 }
 
@@ -27,6 +32,7 @@ fn options() -> Options {
     Options { environment, ..Options::default() }
         .with_config("kafka: {listen: '127.0.0.1:0', groups.offsets.retention: 876000h}")
         .with_config("streams.retention.max.age: 0")
+        .with_config("transactions.timeout.max: 876000h")
 }
 
 fn readings() -> Vec<&'static str> {
@@ -79,11 +85,19 @@ fn move_archive(release: &Path) -> TempDir {
     archive
 }
 
-#[tokio::test]
-async fn the_data_directory_opens_with_its_journal_and_its_archive() {
-    let release = release();
-    let (data, archive) = (release.path().join("data"), move_archive(release.path()));
-    assert_eq!(lose_journaled_files(&data), 19);
+/// A server on the data directory of a release.
+struct Opened {
+    server: Server,
+    /// How many log files were lost before the start.
+    lost_file_count: usize,
+    _archive: TempDir,
+}
+
+/// Starts a server after a power cut, and checks what every release has stored.
+async fn open_after_power_cut(release: &Path) -> Opened {
+    let data = release.join("data");
+    let archive = move_archive(release);
+    let lost_file_count = lose_journaled_files(&data);
     admin_offline(&["audit", "verify", data.join("audit").to_str().unwrap()]).await.succeeded();
     let path = archive.path().display();
     let store = format!("storage.tiered: {{enabled: true, remote: {{type: local, path: {path}}}}}");
@@ -91,19 +105,86 @@ async fn the_data_directory_opens_with_its_journal_and_its_archive() {
     check_streams_positions_and_rights(&server).await;
 
     let spread = output(&server, "subscribe spread --values").await;
-    let (mut found, mut expected) = (Vec::from_iter(spread.lines()), readings());
+    let mut found = Vec::from_iter(spread.lines());
+    let mut expected = readings();
     found.sort_unstable();
     expected.sort_unstable();
     assert_eq!(found, expected);
     assert!(output(&server, "backup list").await.contains("release"));
     output(&server, "archive verify --read").await;
+    Opened { server, lost_file_count, _archive: archive }
+}
+
+/// Starts a new cluster, restores the backup into it, and checks what every release has stored.
+async fn restore(release: &Path) -> Server {
+    let server = Server::start_with(&release.join("new"), &options()).await;
+    let from = format!("file://{}", release.join("archive").display());
+    admin(&server, &["restore", "--from", &from, "--backup", "release", "--yes"]).await.succeeded();
+    check_streams_positions_and_rights(&server).await;
+    server
+}
+
+/// Checks what release 0.1.2 has added, as far as it is both in the data directory and in the backup.
+async fn check_schema_queue_and_copy(server: &Server) {
+    assert!(output(server, "schemas get orders-value").await.contains("Order"));
+    assert_eq!(output(server, "subscribe orders --decode --values").await, "{\"id\":7}\n");
+    assert_eq!(admin(server, &["publish", "orders", "no Avro"]).await.code, 1, "the check is still on");
+
+    assert_eq!(output(server, "subscribe mail.dead --values").await, "dead\n");
+    assert!(output(server, "queues dead mail").await.contains("no such user"));
+    assert_eq!(output(server, "queues work mail --count 1 --exec cat").await, "waiting");
+
+    assert_eq!(Vec::from_iter(output(server, "subscribe mirrored --values").await.lines()), readings());
+    assert_eq!(output(server, "subscribe payments --values").await, "committed\n");
 }
 
 #[tokio::test]
-async fn a_new_cluster_restores_the_backup() {
-    let release = release();
-    let server = Server::start_with(&release.path().join("new"), &options()).await;
-    let from = format!("file://{}", release.path().join("archive").display());
-    admin(&server, &["restore", "--from", &from, "--backup", "release", "--yes"]).await.succeeded();
-    check_streams_positions_and_rights(&server).await;
+async fn the_data_directory_of_0_1_1_opens_with_its_journal_and_its_archive() {
+    let release = release("30a54ce8");
+    assert_eq!(open_after_power_cut(release.path()).await.lost_file_count, 19);
+}
+
+#[tokio::test]
+async fn a_new_cluster_restores_the_backup_of_0_1_1() {
+    restore(release("30a54ce8").path()).await;
+}
+
+#[tokio::test]
+async fn the_data_directory_of_0_1_2_opens_and_its_mirror_goes_on() {
+    let release = release("51218445");
+    let opened = open_after_power_cut(release.path()).await;
+    let server = &opened.server;
+    assert_eq!(opened.lost_file_count, 25);
+    check_schema_queue_and_copy(server).await;
+
+    assert_eq!(admin(server, &["publish", "mirrored", "local"]).await.code, 1, "a mirror is read-only");
+    let source = Server::start_with(&release.path().join("source"), &options()).await;
+    output(&source, "publish mirrored later").await;
+    output(server, &format!("links add eu --servers {}", source.grpc)).await;
+    let copied = output(server, "subscribe mirrored --values --follow --limit 41").await;
+    assert_eq!(Vec::from_iter(copied.lines()), [readings(), vec!["later"]].concat());
+}
+
+#[tokio::test]
+async fn the_open_transaction_of_0_1_2_can_end_in_both_ways() {
+    for (commit, values) in [(true, "committed\nopen\nbehind\n"), (false, "committed\nbehind\n")] {
+        let release = release("51218445");
+        let opened = open_after_power_cut(release.path()).await;
+        let server = &opened.server;
+        assert_eq!(output(server, "subscribe payments --values").await, "committed\n");
+
+        let mut calls = TransactionsClient::connect(format!("http://{}", server.grpc)).await.unwrap();
+        let listed = answer(async || calls.list_transactions(v1::ListTransactionsRequest::default()).await).await;
+        let open = listed.transactions.into_iter().find(|it| it.state() == v1::TransactionState::Open).unwrap();
+        let last_messages = vec![v1::LastMessage { stream: "payments".into(), partition: 0, sequence: 0 }];
+        let request = v1::EndTransactionRequest { name: open.name, producer: open.producer, commit, last_messages };
+        assert_eq!(end_visibly(&mut calls, request).await.committed, commit);
+        assert_eq!(output(server, "subscribe payments --values").await, values);
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_restores_the_backup_of_0_1_2() {
+    let release = release("51218445");
+    check_schema_queue_and_copy(&restore(release.path()).await).await;
 }

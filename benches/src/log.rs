@@ -140,7 +140,7 @@ fn read_round(view: &LogView, file: &File) -> Result<[f64; 3], Failure> {
     Ok([
         timed(&|| read_log(view, false))?,
         timed(&|| read_log(view, true))?,
-        timed(&|| read_bare(file, bytes, &mut vec![0; READ_BYTES_MAX]))?,
+        timed(&|| read_bare(|buffer, position| file.read_at(buffer, position), bytes, &mut vec![0; READ_BYTES_MAX]))?,
     ])
 }
 
@@ -164,10 +164,14 @@ fn read_log(view: &LogView, decode: bool) -> Result<(), Failure> {
     if count == end.since(Offset::ZERO) { Ok(()) } else { Err(format!("read {count} records up to {end}").into()) }
 }
 
-fn read_bare(file: &File, bytes: u64, buffer: &mut [u8]) -> Result<(), Failure> {
+fn read_bare(
+    read_at: impl Fn(&mut [u8], u64) -> std::io::Result<usize>,
+    bytes: u64,
+    buffer: &mut [u8],
+) -> Result<(), Failure> {
     let mut position = 0;
     while position < bytes {
-        let count = file.read_at(buffer, position)?;
+        let count = read_at(buffer, position)?;
         black_box(crc_fast::crc32_iscsi(&buffer[..count]));
         position += count as u64;
     }

@@ -1,14 +1,12 @@
 //! Measures how fast a log is checked for damage, beside a loop that only reads and checksums the same bytes. It
 //! does so through the page cache, as `log verify` reads, and without it, as servers read in the background.
 
-use std::fs::File;
 use std::ops::ControlFlow;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::FileExt as _;
 use std::time::Instant;
 
 use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
 use liftbridge_commitlog::{DiskVolume, Scrubbed, Volume as _};
-use rustix::fs::OFlags;
 
 use super::{READ_BYTES_MAX, Scratch, mebibytes_per_second, read_bare};
 use crate::Failure;
@@ -27,13 +25,16 @@ pub(super) fn round(scratch: &Scratch) -> Result<[f64; 4], Failure> {
     let mut memory = vec![0; READ_BYTES_MAX + BLOCK_BYTES];
     let begin = memory.as_ptr().align_offset(BLOCK_BYTES);
     let buffer = &mut memory[begin..begin + READ_BYTES_MAX];
-    let (cached, path) = (scratch.log_file()?, scratch.log_path()?);
-    let direct = File::options().read(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path)?;
+    let cached = scratch.log_file()?;
+    let path = scratch.log_path()?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    // With aligned memory, each read of this file is one system call that bypasses the cache.
+    let direct = DiskVolume::new(scratch.directory.path()).directory("log").open_medium(&name)?;
     Ok([
         timed(&mut || verify(scratch))?,
-        timed(&mut || read_bare(&cached, bytes, buffer))?,
+        timed(&mut || read_bare(|buffer, position| cached.read_at(buffer, position), bytes, buffer))?,
         timed(&mut || scrub(scratch))?,
-        timed(&mut || read_bare(&direct, bytes, buffer))?,
+        timed(&mut || read_bare(|buffer, position| direct.read_at(buffer, position), bytes, buffer))?,
     ])
 }
 

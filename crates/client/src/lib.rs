@@ -61,6 +61,7 @@ mod limits;
 mod links;
 mod master_keys;
 mod operations;
+mod platform;
 mod produce;
 mod publish;
 mod queues;

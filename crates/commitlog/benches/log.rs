@@ -11,7 +11,7 @@
 use std::fs::File;
 use std::hint::black_box;
 use std::ops::ControlFlow;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
@@ -128,10 +128,10 @@ fn append(criterion: &mut Criterion) {
 }
 
 /// Checksums a whole file, in reads of the same size as the log uses.
-fn read_bare(file: &File, bytes: u64, buffer: &mut [u8]) {
+fn read_bare(read_at: impl Fn(&mut [u8], u64) -> std::io::Result<usize>, bytes: u64, buffer: &mut [u8]) {
     let mut position = 0;
     while position < bytes {
-        let count = file.read_at(buffer, position).expect("the file is readable");
+        let count = read_at(buffer, position).expect("the file is readable");
         black_box(crc_fast::crc32_iscsi(&buffer[..count]));
         position += count as u64;
     }
@@ -165,7 +165,9 @@ fn read(criterion: &mut Criterion) {
 
     let mut group = criterion.benchmark_group("read");
     group.throughput(Throughput::Bytes(bytes));
-    group.bench_function("bare", |bencher| bencher.iter(|| read_bare(&file, bytes, &mut buffer)));
+    group.bench_function("bare", |bencher| {
+        bencher.iter(|| read_bare(|buffer, position| file.read_at(buffer, position), bytes, &mut buffer))
+    });
     group.bench_function("log_batches", |bencher| bencher.iter(|| read_log(&view, false)));
     group.bench_function("log_records", |bencher| bencher.iter(|| read_log(&view, true)));
     group.finish();
@@ -182,7 +184,9 @@ fn verify(criterion: &mut Criterion) {
 
     let mut group = criterion.benchmark_group("verify");
     group.throughput(Throughput::Bytes(bytes));
-    group.bench_function("bare", |bencher| bencher.iter(|| read_bare(&file, bytes, &mut buffer)));
+    group.bench_function("bare", |bencher| {
+        bencher.iter(|| read_bare(|buffer, position| file.read_at(buffer, position), bytes, &mut buffer))
+    });
     group.bench_function("log", |bencher| {
         bencher.iter(|| {
             let mut count = 0;
@@ -202,16 +206,18 @@ fn scrub(criterion: &mut Criterion) {
     let mut scratch = Scratch::filled(READ_LOG_BYTES);
     scratch.log.sync().expect("the temporary directory is writable");
     let (view, bytes) = (scratch.view(), scratch.log.size_bytes());
-    let path = scratch._directory.path().join("log").join(format!("{:020}.log", 0));
-    let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
-    let file = File::options().read(true).custom_flags(direct).open(path).expect("the file system has direct reads");
+    let storage = DiskVolume::new(scratch._directory.path()).directory("log");
+    // With aligned memory, each read of this file is one system call that bypasses the cache.
+    let file = storage.open_medium(&format!("{:020}.log", 0)).expect("the file is readable");
     let mut memory = vec![0; READ_BYTES_MAX + 4096];
     let begin = memory.as_ptr().align_offset(4096);
     let buffer = &mut memory[begin..begin + READ_BYTES_MAX];
 
     let mut group = criterion.benchmark_group("scrub");
     group.throughput(Throughput::Bytes(bytes));
-    group.bench_function("bare", |bencher| bencher.iter(|| read_bare(&file, bytes, buffer)));
+    group.bench_function("bare", |bencher| {
+        bencher.iter(|| read_bare(|buffer, position| file.read_at(buffer, position), bytes, buffer))
+    });
     group.bench_function("log", |bencher| {
         bencher.iter(|| {
             view.scrub(view.log_end(), |scrubbed| {

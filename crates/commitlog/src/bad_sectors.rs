@@ -6,8 +6,7 @@
 
 use std::io;
 
-use rustix::io::Errno;
-
+use crate::platform;
 use crate::storage::{BLOCK_BYTES, StorageFile};
 
 /// Replaces each lost byte. It is not zero, because zeros look like a write that never reached the medium.
@@ -41,7 +40,7 @@ pub(crate) fn read_over(file: &dyn StorageFile, buffer: &mut [u8], position: u64
 }
 
 fn is_lost(error: &io::Error) -> bool {
-    Errno::from_io_error(error) == Some(Errno::IO)
+    error.raw_os_error() == Some(platform::DEVICE_ERROR)
 }
 
 #[cfg(test)]

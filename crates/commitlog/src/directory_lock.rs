@@ -2,17 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use thiserror::Error;
 
 use crate::paths_to::paths_to;
+use crate::platform::{self, FileId, file_id};
 
 /// The lock file in the locked directory. It stays after the lock is released, except in the case of
 /// [`DirectoryLock::acquire_on_trial`].
@@ -20,9 +18,6 @@ const LOCK_FILE: &str = "LOCK";
 
 /// How often locking is retried while other processes only check the lock.
 const ATTEMPTS_MAX: usize = 1000;
-
-/// Device and inode of a lock file.
-type FileId = (u64, u64);
 
 /// The lock files that this process has locked. The system does not tell which process holds a lock.
 static OWN: Mutex<Vec<FileId>> = Mutex::new(Vec::new());
@@ -115,8 +110,8 @@ impl DirectoryLock {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened?,
         };
-        match flock(&file, FlockOperation::NonBlockingLockShared) {
-            Err(Errno::WOULDBLOCK) => Ok(true),
+        match file.try_lock_shared() {
+            Err(TryLockError::WouldBlock) => Ok(true),
             taken => Ok(taken.map(|()| false)?),
         }
     }
@@ -136,7 +131,7 @@ impl Drop for DirectoryLock {
         if self.found.is_some() && names_beside_lock(&self.directory).ok() == self.found {
             let _ = fs::remove_file(self.directory.join(LOCK_FILE));
         }
-        let _ = flock(&self.file, FlockOperation::Unlock);
+        let _ = self.file.unlock();
     }
 }
 
@@ -152,7 +147,7 @@ fn is_held_above(path: &Path, own: &[FileId]) -> bool {
         // Other programs also use files of this name. Some kinds, such as pipes, block when they are opened.
         let lock_file = ancestor.join(LOCK_FILE).metadata().ok().filter(|metadata| metadata.is_file());
         let Some(lock_file) = lock_file else { continue };
-        if own.contains(&file_id(&lock_file)) {
+        if file_id(&lock_file).is_ok_and(|id| own.contains(&id)) {
             return false;
         }
         if DirectoryLock::is_held(ancestor).unwrap_or(false) {
@@ -162,19 +157,16 @@ fn is_held_above(path: &Path, own: &[FileId]) -> bool {
     false
 }
 
-fn file_id(metadata: &std::fs::Metadata) -> FileId {
-    (metadata.dev(), metadata.ino())
-}
-
 /// Opens and locks the lock file, and creates it if it does not exist. Tries again if another process removed the
 /// file meanwhile, because a lock on a removed file has no effect.
 fn open_and_lock(path: &Path) -> io::Result<(File, FileId)> {
+    platform::check_supported()?;
     for _ in 0..ATTEMPTS_MAX {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
         lock_exclusively(&file)?;
-        let id = file_id(&file.metadata()?);
+        let id = file_id(&file.metadata()?)?;
         match path.metadata() {
-            Ok(there) if file_id(&there) == id => return Ok((file, id)),
+            Ok(there) if file_id(&there)? == id => return Ok((file, id)),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
@@ -192,8 +184,8 @@ fn names_beside_lock(directory: &Path) -> io::Result<BTreeSet<OsString>> {
 /// which takes a shared lock for a moment.
 fn lock_exclusively(file: &File) -> io::Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        match flock(file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => flock(file, FlockOperation::NonBlockingLockShared)?,
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => file.try_lock_shared()?,
             taken => return Ok(taken?),
         }
         std::thread::yield_now();

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use liftbridge_types::{LeaderEpoch, Offset};
-use rustix::io::Errno;
 use thiserror::Error;
 
 use crate::batch::BatchError;
 use crate::directory_lock::DirectoryLockError;
 use crate::encryption::KeyError;
+use crate::platform::{OUT_OF_DESCRIPTORS_ERRORS, has_code};
 
 /// A storage operation failed.
 #[derive(Debug, Error)]
@@ -43,10 +43,7 @@ impl LogError {
             // Other operations may fail halfway when memory runs out.
             io::ErrorKind::OutOfMemory if matches!(self.operation, "open" | "create") => Some(Shortage::Files),
             // Only an open reports these codes, and it did nothing then.
-            _ => {
-                let code = self.source.raw_os_error().map(Errno::from_raw_os_error);
-                matches!(code, Some(Errno::MFILE | Errno::NFILE)).then_some(Shortage::Files)
-            }
+            _ => has_code(&self.source, OUT_OF_DESCRIPTORS_ERRORS).then_some(Shortage::Files),
         }
     }
 }

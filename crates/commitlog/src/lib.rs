@@ -72,6 +72,7 @@ mod offset_note;
 mod options;
 mod parked_log;
 mod paths_to;
+mod platform;
 mod reader;
 mod record;
 pub mod recovery;

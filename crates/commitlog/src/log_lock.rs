@@ -5,15 +5,12 @@
 //! counts as in use if another process, such as a server, holds the [`DirectoryLock`](crate::DirectoryLock) of the
 //! directory or of one above it.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-
 use crate::directory_lock::{DirectoryLockError, is_held_by_another_process};
+use crate::platform::{NO_LOCKS_ERRORS, file_id, has_code};
 
 /// How often the directory is created again if another opening removes it.
 const ATTEMPTS_MAX: usize = 100;
@@ -48,9 +45,9 @@ impl LogLock {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened.map_err(failed)?,
             };
-            let lock = match lock_at_once(&file, FlockOperation::NonBlockingLockExclusive) {
+            let lock = match is_locked(file.try_lock()) {
                 Ok(is_locked) => is_locked.then_some(Self { file, made }),
-                Err(Errno::WOULDBLOCK) => return Err(in_use()),
+                Err(TryLockError::WouldBlock) => return Err(in_use()),
                 Err(error) => return Err(failed(error.into())),
             };
             if lock.as_ref().is_some_and(|lock| !lock.is_of(directory)) {
@@ -66,9 +63,8 @@ impl LogLock {
 
     /// Whether the locked directory still has this path. Its last user may have removed it before it was locked.
     fn is_of(&self, directory: &Path) -> bool {
-        let id = |metadata: &fs::Metadata| (metadata.dev(), metadata.ino());
-        let Ok(locked) = self.file.metadata() else { return false };
-        directory.metadata().is_ok_and(|found| id(&found) == id(&locked))
+        let Ok(locked) = self.file.metadata().and_then(|metadata| file_id(&metadata)) else { return false };
+        directory.metadata().and_then(|metadata| file_id(&metadata)).is_ok_and(|found| found == locked)
     }
 }
 
@@ -81,7 +77,7 @@ impl Drop for LogLock {
             // Fails if the directory is not empty.
             let _ = fs::remove_dir(directory);
         }
-        let _ = flock(&self.file, FlockOperation::Unlock);
+        let _ = self.file.unlock();
     }
 }
 
@@ -95,20 +91,20 @@ pub(crate) fn check_unlocked(directory: &Path) -> Result<(), DirectoryLockError>
         }
         opened => opened.map_err(failed)?,
     };
-    match lock_at_once(&file, FlockOperation::NonBlockingLockShared) {
+    match is_locked(file.try_lock_shared()) {
         Ok(_) => {
             drop(LogLock { file, made: None });
             Ok(())
         }
-        Err(Errno::WOULDBLOCK) => Err(DirectoryLockError::InUse { directory: directory.to_owned() }),
+        Err(TryLockError::WouldBlock) => Err(DirectoryLockError::InUse { directory: directory.to_owned() }),
         Err(error) => Err(failed(error.into())),
     }
 }
 
-/// Returns false if the file system has no locks.
-fn lock_at_once(file: &File, operation: FlockOperation) -> Result<bool, Errno> {
-    match flock(file, operation) {
-        Err(Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL | Errno::BADF) => Ok(false),
+/// Reads the outcome of an attempt to lock. Returns false if the file system has no locks.
+fn is_locked(attempt: Result<(), TryLockError>) -> Result<bool, TryLockError> {
+    match attempt {
+        Err(TryLockError::Error(error)) if has_code(&error, NO_LOCKS_ERRORS) => Ok(false),
         locked => locked.map(|()| true),
     }
 }

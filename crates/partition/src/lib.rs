@@ -32,6 +32,7 @@ mod links;
 mod metrics;
 mod partition;
 mod partition_spec;
+mod platform;
 mod producers;
 mod read;
 mod replica;

@@ -2,21 +2,18 @@
 
 use std::io;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tracing::warn;
 
 /// Raises the limit for open files as far as the system allows. Returns the new limit. `None` = there is no limit.
 pub(crate) fn raise_limit() -> Option<u64> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => raised.current,
-        Err(error) => {
-            let error = io::Error::from(error);
-            warn!(limit = ?limit.current, %error, "cannot raise the limit of open files");
-            limit.current
-        }
+    // On macOS the hard limit is usually infinite, and the kernel has a lower one. This library knows both.
+    let raised = rlimit::increase_nofile_limit(u64::MAX);
+    let limit = getrlimit(Resource::Nofile).current;
+    if let Err(error) = raised {
+        warn!(?limit, %error, "cannot raise the limit of open files");
     }
+    limit
 }
 
 /// Makes the system's table of file descriptors large enough for many connections. Linux doubles the table when it is
@@ -90,6 +87,8 @@ impl ConnectionShares {
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::{Rlimit, setrlimit};
+
     use super::*;
 
     #[test]

@@ -1,7 +1,6 @@
 //! What operators can learn about this process: its settings, its log, its files and its metrics.
 
 mod files;
-mod system;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,9 +13,11 @@ use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
 
 use crate::config::Listed;
 use crate::logging::Log;
+use crate::platform;
 
 /// The commit that a package was built from.
 const REVISION: Option<&str> = option_env!("SOURCE_REVISION");
@@ -65,7 +66,7 @@ impl Diagnostics for Process {
     }
 
     fn process(&self) -> String {
-        format!("liftbridged {RELEASE}, revision {}\n{}", REVISION.unwrap_or("unknown"), system::describe())
+        format!("liftbridged {RELEASE}, revision {}\n{}", REVISION.unwrap_or("unknown"), platform::describe_process())
     }
 
     fn files(&self) -> String {
@@ -73,7 +74,7 @@ impl Diagnostics for Process {
     }
 
     fn processor_time(&self) -> Option<Duration> {
-        system::processor_time()
+        platform::processor_time()
     }
 
     fn show_metrics(&self) {
@@ -107,12 +108,24 @@ impl Diagnostics for Process {
             describe_gauge!(name, about);
             gauge!(name).set(value);
         }
-        system::show_metrics();
+        show_process_metrics();
     }
 }
 
 impl fmt::Debug for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Process").finish_non_exhaustive()
+    }
+}
+
+/// Shows the metrics that every Prometheus dashboard expects. A figure that the system does not tell has no series.
+fn show_process_metrics() {
+    for (name, about, value) in [
+        ("process_resident_memory_bytes", "Memory of the process.", platform::resident_memory_bytes()),
+        ("process_open_fds", "Open files and sockets.", platform::open_file_count()),
+        ("process_max_fds", "The limit of open files and sockets.", getrlimit(Resource::Nofile).current),
+    ] {
+        describe_gauge!(name, about);
+        value.inspect(|value| gauge!(name).set(*value as f64));
     }
 }

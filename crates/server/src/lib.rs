@@ -8,6 +8,7 @@ mod flags;
 mod in_process;
 mod logging;
 mod master_keys;
+mod platform;
 mod process;
 mod supervisor;
 mod systemd;

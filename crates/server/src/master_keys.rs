@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use liftbridge_broker::KeySource;
 use liftbridge_commitlog::{InvalidKeyLine, InvalidMasterKey, KeyNameTaken, MasterKey};
-#[cfg(target_os = "linux")]
-use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::process::{Pid, Signal, kill_process_group};
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -78,12 +76,9 @@ impl MasterKeySources {
     }
 }
 
-/// Keeps the keys out of the memory dumps that a crash creates, if the system supports that. Afterwards only root
-/// can attach a debugger.
+/// Keeps the keys out of the memory dumps that a crash creates.
 pub(crate) fn keep_out_of_core_dumps() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-        let error = io::Error::from(error);
+    if let Err(error) = crate::platform::forbid_core_dumps() {
         tracing::warn!(%error, "if this server crashes, its core dump may hold master keys");
     }
 }
@@ -173,13 +168,6 @@ mod tests {
     fn a_bad_list_is_refused_by_its_line_and_never_shown() {
         check_refused("", "holds no key");
         check_refused(&format!("a {DIGITS}\n{DIGITS}"), "line 2");
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn no_core_dump_is_left_that_may_hold_a_key() {
-        keep_out_of_core_dumps();
-        assert_eq!(rustix::process::dumpable_behavior(), Ok(DumpableBehavior::NotDumpable));
     }
 
     #[test]

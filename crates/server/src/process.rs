@@ -45,7 +45,7 @@ use crate::in_process::Addresses;
 use crate::logging::Log;
 use crate::master_keys::{self, MasterKeysError};
 use crate::supervisor::{Asked, Supervisor};
-use crate::systemd;
+use crate::{platform, systemd};
 pub(crate) use check::check_files;
 use edges::Edges;
 use guard::Guard;
@@ -318,7 +318,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         key_source: Some(Arc::new(config.master_keys.clone())),
         compactors: config.compactors,
         scrub: config.scrub,
-        boot_id: boot_id(),
+        boot_id: platform::boot_id(),
         batch_messages_max: config.batch_messages_max,
         batch_time_max: config.batch_time_max,
         message_bytes_max: config.message_bytes_max,
@@ -348,12 +348,6 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         archive: config.tiered.for_broker(),
         ..BrokerConfig::new(volume, server_id)
     }
-}
-
-/// The id of the machine's current boot, if the system provides one.
-fn boot_id() -> Option<String> {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(id.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
 fn random_server_id() -> BrokerId {

@@ -58,6 +58,7 @@ struct Form {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "measures memory and processor time in /proc")]
 async fn no_client_hurts_another() {
     let scale = Scale {
         connections_beyond_limit: 72,

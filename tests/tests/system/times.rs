@@ -15,6 +15,7 @@ fn date(format: &str, nanos: i64) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs GNU date")]
 async fn every_command_takes_a_time_in_every_form() {
     let data = TempDir::new().unwrap();
     let server = Server::start(data.path()).await;

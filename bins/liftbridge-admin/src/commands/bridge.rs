@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use liftbridge_kafka_bridge::{BridgeOptions, ClientSettings, Cluster, Event, Until};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -90,8 +89,7 @@ pub(crate) async fn run(arguments: BridgeArguments, output: &mut Output) -> Resu
         },
     };
     // Each partition has its own connections. If the limit stays, an error names it.
-    let most = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most });
+    let _ = rlimit::increase_nofile_limit(u64::MAX);
     let records = liftbridge_kafka_bridge::run(clusters, options, tell).await?;
     output.result(&CopiedView { records }, || format!("copied: {records} records"))
 }

@@ -11,7 +11,6 @@ use liftbridge_proto::v1::{
     access_client, admin_client, auth_client, batches_client, operations_client, producers_client, transactions_client,
 };
 use parking_lot::Mutex;
-use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::codegen::http::Uri;
 use tonic::service::interceptor::InterceptedService;
@@ -187,7 +186,7 @@ impl Connections {
         let path = Arc::clone(path);
         let connector = tower::service_fn(move |_| {
             let path = Arc::clone(&path);
-            async move { UnixStream::connect(path).await.map(TokioIo::new) }
+            async move { crate::platform::connect_to_socket(&path).await.map(TokioIo::new) }
         });
         // HTTP/2 needs a host in each request. The connector ignores it.
         Ok(self.endpoint(&Address::new("localhost", 80))?.connect_with_connector_lazy(connector))

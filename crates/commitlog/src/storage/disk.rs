@@ -2,13 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::directory_lock::DirectoryLockError;
 use crate::log_lock::{LogLock, check_unlocked};
+use crate::platform::{self, DiskSpace};
 use crate::storage::durable_parents::{DurableParents, non_empty, parent, sync_path};
 use crate::storage::medium_file::MediumFile;
 use crate::storage::path::{check_name, check_path, check_path_below_root};
@@ -18,6 +18,8 @@ use crate::storage::{FileEntry, Storage, StorageFile, Volume};
 const BUFFERS_MAX: usize = 1024;
 
 /// A volume in a directory of a file system. The directory is created with the first file.
+///
+/// It needs Linux or macOS. On Windows, opening a log in it fails with [`io::ErrorKind::Unsupported`].
 #[derive(Clone, Debug)]
 pub struct DiskVolume {
     root: PathBuf,
@@ -37,14 +39,15 @@ impl DiskVolume {
     }
 
     fn path_below_root(&self, path: &str) -> io::Result<PathBuf> {
+        platform::check_supported()?;
         check_path_below_root(path)?;
         Ok(self.root.join(path))
     }
 
     /// The file system of the root directory. The root may not exist before the first file. Its nearest existing
     /// ancestor is on the same file system then.
-    fn medium(&self) -> Option<rustix::fs::StatVfs> {
-        self.root.ancestors().find_map(|path| rustix::fs::statvfs(non_empty(path)).ok())
+    fn medium(&self) -> Option<DiskSpace> {
+        self.root.ancestors().find_map(|path| platform::disk_space(non_empty(path)).ok())
     }
 }
 
@@ -95,17 +98,15 @@ impl Volume for DiskVolume {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let medium = self.medium()?;
-        Some(medium.f_bavail.saturating_mul(medium.f_frsize))
+        Some(self.medium()?.free_bytes)
     }
 
     fn size_bytes(&self) -> Option<u64> {
-        self.medium().map(|medium| medium.f_blocks.saturating_mul(medium.f_frsize))
+        Some(self.medium()?.size_bytes)
     }
 
     fn free_files(&self) -> Option<u64> {
-        // File systems without a fixed number of inodes report 0.
-        self.medium().filter(|medium| medium.f_files > 0).map(|medium| medium.f_favail)
+        self.medium()?.free_files
     }
 }
 
@@ -120,6 +121,7 @@ struct DiskDirectory {
 
 impl DiskDirectory {
     fn directory(&self) -> io::Result<PathBuf> {
+        platform::check_supported()?;
         check_path(&self.path)?;
         Ok(self.root.join(&self.path))
     }
@@ -131,8 +133,8 @@ impl DiskDirectory {
 
     fn directory_to_lock(&self) -> Result<PathBuf, DirectoryLockError> {
         let directory = if self.path.is_empty() { self.root.clone() } else { self.root.join(&self.path) };
-        match check_path(&self.path) {
-            Ok(()) => Ok(directory),
+        match self.directory() {
+            Ok(_) => Ok(directory),
             Err(source) => Err(DirectoryLockError::Storage { directory, source }),
         }
     }
@@ -252,14 +254,14 @@ impl StorageFile for DiskFile {
         IoSlice::advance_slices(&mut rest, 0); // Skips empty buffers, so that 0 bytes written is always an error.
         while !rest.is_empty() {
             let some = rest.get(..BUFFERS_MAX).unwrap_or(rest);
-            match rustix::io::pwritev(&self.file, some, position) {
+            match platform::write_vectored_at(&self.file, some, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     IoSlice::advance_slices(&mut rest, count);
                     position += count as u64;
                 }
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())
@@ -269,7 +271,7 @@ impl StorageFile for DiskFile {
         let mut position = position;
         let mut rest = &mut *buffer;
         while !rest.is_empty() {
-            match self.file.read_at(rest, position) {
+            match platform::read_at(&self.file, rest, position) {
                 Ok(0) => break,
                 Ok(count) => {
                     rest = rest.get_mut(count..).unwrap_or_default();
@@ -293,7 +295,7 @@ impl StorageFile for DiskFile {
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        Ok(rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed)?)
+        platform::drop_cache(&self.file)
     }
 
     fn bytes(&self) -> io::Result<u64> {

@@ -3,15 +3,12 @@
 //! If a caller reads whole blocks into aligned memory, the bytes come directly from the medium. Otherwise they are
 //! copied. If the file system does not support such reads, the file is read through the cache.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-use rustix::io::Errno;
-
+use crate::platform;
 use crate::storage::{BLOCK_BYTES, StorageFile};
 
 /// A read-only file.
@@ -25,19 +22,19 @@ pub(super) struct MediumFile {
 impl MediumFile {
     /// Opens the file at `path`.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let flags = OFlags::DIRECT.bits().cast_signed();
-        let (file, is_direct) = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => (File::open(path)?, false),
-            opened => (opened?, true),
-        };
-        Ok(Self { file, is_direct: AtomicBool::new(is_direct) })
+        match platform::open_uncached(path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                Ok(Self { file: File::open(path)?, is_direct: AtomicBool::new(false) })
+            }
+            opened => Ok(Self { file: opened?, is_direct: AtomicBool::new(true) }),
+        }
     }
 
     /// Fills whole blocks, except for the last one of the file.
     fn read_blocks(&self, blocks: &mut [u8], position: u64) -> io::Result<usize> {
         let mut count = 0;
         while count < blocks.len() {
-            match self.file.read_at(&mut blocks[count..], position + count as u64) {
+            match platform::read_at(&self.file, &mut blocks[count..], position + count as u64) {
                 Ok(read) => {
                     count += read;
                     if read == 0 || !count.is_multiple_of(BLOCK_BYTES) {
@@ -45,7 +42,7 @@ impl MediumFile {
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) && self.go_through_cache()? => {}
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput && self.go_through_cache()? => {}
                 Err(error) => return Err(error),
             }
         }
@@ -57,7 +54,7 @@ impl MediumFile {
     fn go_through_cache(&self) -> io::Result<bool> {
         let was_direct = self.is_direct.swap(false, Ordering::Relaxed);
         if was_direct {
-            fcntl_setfl(&self.file, fcntl_getfl(&self.file)? - OFlags::DIRECT)?;
+            platform::stop_bypassing_cache(&self.file)?;
         }
         Ok(was_direct)
     }
@@ -103,6 +100,9 @@ impl StorageFile for MediumFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::OpenOptions;
+    use std::os::unix::fs::FileExt as _;
+
     use super::*;
 
     #[test]

@@ -11,14 +11,12 @@ use tokio::sync::oneshot;
 
 use crate::housekeeping::pace::Pace;
 use crate::partition::Partition;
+use crate::platform;
 use crate::state::{RunState, StateSnapshot};
 use crate::turn::{Abandoned, AfterTurn, Duty, Event, Job, PeerEvent};
 
 /// Opening a file counts as this many bytes, so that many small files are not read at once.
 const FILE_BYTES: u64 = 64 * 1024;
-/// The priority of the scrubber thread: the lowest possible.
-#[cfg(target_os = "linux")]
-const NICENESS: i32 = 19;
 
 /// A scrub of a partition's whole log, on its way to the scrubber thread.
 #[derive(Debug)]
@@ -33,10 +31,8 @@ impl Job for ScrubPass {
     type Scratch = ();
 
     fn run(self: Arc<Self>, (): &mut ()) -> AfterTurn {
-        #[cfg(target_os = "linux")]
         if self.partition.host.scrubbers.has_threads() {
-            // This sets the priority of this thread only. If it fails, the scrub disturbs other work a little more.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+            platform::lower_thread_priority();
         }
         self.scrub(&mut Pace::new(&*self.partition.context.server.clock, self.bytes_per_second));
         self.over.lock().take();

@@ -102,6 +102,7 @@ async fn many_connections_do_not_starve_a_publisher() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "counts open files in /proc")]
 async fn a_client_that_vanishes_leaves_nothing_behind() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "left", 1).await;

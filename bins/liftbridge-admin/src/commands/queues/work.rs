@@ -60,8 +60,7 @@ pub(super) async fn run(arguments: WorkArguments, client: &Client) -> Result<(),
     let (arguments, mut running) = (Arc::new(arguments), JoinSet::new());
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut stop = async || tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} };
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| "work".to_owned());
-    let member = format!("{}-{}", host.trim(), std::process::id());
+    let member = format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
     let mut queue = client.queue(&arguments.queue).member(member).at_once(arguments.at_once.into()).open().await?;
     let (mut left, mut result) = (arguments.count.unwrap_or(u64::MAX), Ok(()));
     while left > 0 && result.is_ok() {

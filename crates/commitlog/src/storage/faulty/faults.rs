@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::{io, mem};
 
-use rustix::io::Errno;
+use crate::platform::{DEVICE_ERROR, OUT_OF_DESCRIPTORS_ERRORS};
 
 /// The planned faults, and the number of operations so far.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl Faults {
     /// Returns an error if the current operation can get no file descriptor.
     pub(super) fn on_open(&self) -> io::Result<()> {
         let is_exhausted = self.files_exhausted.is_some_and(|first| first < self.operation_count);
-        if is_exhausted { Err(Errno::MFILE.into()) } else { Ok(()) }
+        if is_exhausted { Err(io::Error::from_raw_os_error(OUT_OF_DESCRIPTORS_ERRORS[0])) } else { Ok(()) }
     }
 
     /// Cuts the power after `after` more operations. `None` = the power stays on.
@@ -90,7 +90,7 @@ impl Faults {
     pub(super) fn on_read(&self, path: &str, range: &Range<u64>) -> io::Result<()> {
         let bad = self.unreadable.get(path);
         if bad.is_some_and(|bad| bad.start < range.end && range.start < bad.end) {
-            return Err(Errno::IO.into());
+            return Err(io::Error::from_raw_os_error(DEVICE_ERROR));
         }
         Ok(())
     }

@@ -1,11 +1,10 @@
-//! What Linux says about this process. On other systems, and for files that cannot be read, the figures are missing.
+//! What Linux says about this process. For a file that cannot be read, the figure is missing.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
-use metrics::{describe_gauge, gauge};
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 
 /// The unit of processor times in `/proc`, on every architecture.
 const TICKS_PER_SECOND: u64 = 100;
@@ -25,7 +24,7 @@ const FILES: [&str; 11] = [
 ];
 
 /// The text of `process.txt` in a debug bundle.
-pub(super) fn describe() -> String {
+pub(crate) fn describe_process() -> String {
     let content = |path: &&str| fs::read_to_string(path).unwrap_or_else(|error| format!("not read: {error}\n"));
     let files = FILES.iter().map(|path| format!("\n# {path}\n{}", content(path)));
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten().filter_map(|task| {
@@ -36,27 +35,31 @@ pub(super) fn describe() -> String {
 }
 
 /// The processor time of all threads together.
-pub(super) fn processor_time() -> Option<Duration> {
+pub(crate) fn processor_time() -> Option<Duration> {
     name_and_ticks(Path::new("/proc/self")).map(|(_, ticks)| Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
 }
 
-/// Shows the metrics that every Prometheus dashboard expects.
-pub(super) fn show_metrics() {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident_kib =
-        status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse::<u64>().ok());
-    for (name, about, value) in [
-        ("process_resident_memory_bytes", "Memory of the process.", resident_kib.map(|kib| kib * 1024)),
-        (
-            "process_open_fds",
-            "Open files and sockets.",
-            fs::read_dir("/proc/self/fd").ok().map(|all| all.count() as u64),
-        ),
-        ("process_max_fds", "The limit of open files and sockets.", getrlimit(Resource::Nofile).current),
-    ] {
-        describe_gauge!(name, about);
-        value.inspect(|value| gauge!(name).set(*value as f64));
-    }
+pub(crate) fn resident_memory_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let figure = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kibibytes: u64 = figure.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes * 1024)
+}
+
+/// Sockets count too.
+pub(crate) fn open_file_count() -> Option<u64> {
+    fs::read_dir("/proc/self/fd").ok().map(|all| all.count() as u64)
+}
+
+/// The id of the machine's current boot.
+pub(crate) fn boot_id() -> Option<String> {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(id.trim().to_owned()).filter(|id| !id.is_empty())
+}
+
+/// Afterwards only root can attach a debugger.
+pub(crate) fn forbid_core_dumps() -> io::Result<()> {
+    Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }
 
 /// The name of a process or a thread, and its processor time in user and system mode together.
@@ -65,4 +68,15 @@ fn name_and_ticks(folder: &Path) -> Option<(String, u64)> {
     let (name, numbers) = stat.split_once('(')?.1.rsplit_once(')')?;
     let ticks = numbers.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>();
     Some((name.to_owned(), ticks?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_core_dump_is_left_that_may_hold_a_key() {
+        crate::master_keys::keep_out_of_core_dumps();
+        assert_eq!(rustix::process::dumpable_behavior(), Ok(DumpableBehavior::NotDumpable));
+    }
 }

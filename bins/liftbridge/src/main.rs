@@ -20,7 +20,7 @@ use crate::server::ServerArguments;
 
 /// A durable message log: its command line and its server.
 #[derive(Debug, Parser)]
-#[command(name = "liftbridge", version, arg_required_else_help = true)]
+#[command(name = "liftbridge", version = liftbridge_version::VERSION, arg_required_else_help = true)]
 struct CommandLine {
     #[command(subcommand)]
     command: Command,

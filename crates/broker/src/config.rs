@@ -33,6 +33,8 @@ pub struct BrokerConfig {
     pub advertised_host: String,
     /// The port clients are told to reach this broker at.
     pub advertised_port: u16,
+    /// The Git commit that the program was built from, for its reports; `None` = unknown.
+    pub revision: Option<&'static str>,
     /// The settings of streams whose creator did not set them.
     pub stream_defaults: StreamSettings,
     /// Options of the logs that are not stream settings, such as how densely the logs are indexed.
@@ -110,6 +112,7 @@ impl BrokerConfig {
             server_id,
             advertised_host: "localhost".to_owned(),
             advertised_port: 9292,
+            revision: None,
             stream_defaults: StreamSettings::default(),
             log_options: LogOptions::default(),
             keys: KeyRing::default(),

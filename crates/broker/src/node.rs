@@ -46,6 +46,8 @@ pub(crate) struct Node {
     pub(crate) replicas: Arc<LocalReplicas>,
     /// The host and port at which clients are told to reach this broker.
     pub(crate) advertised: (String, u16),
+    /// The Git commit that the program was built from.
+    pub(crate) revision: Option<&'static str>,
     /// The source from which the master keys are read again.
     pub(crate) key_source: Option<Arc<dyn KeySource>>,
     /// For spawning tasks from threads outside the runtime, such as the log workers, which also send answers.

@@ -43,6 +43,8 @@ pub struct GroupName {
 pub struct ServerReport {
     /// Its release.
     pub release: String,
+    /// The Git commit that it was built from. `None` if it does not know, or is too old to tell.
+    pub revision: Option<String>,
     /// The newest feature level that it understands, even if it holds a lower one.
     pub feature_level_max: u32,
     /// The incarnation that answers.

@@ -49,6 +49,8 @@ pub struct DescribedServer {
     pub id: String,
     /// `None` if it does not answer, or is too old to tell.
     pub release: Option<String>,
+    /// The Git commit that it was built from. `None` if it does not answer, does not know, or is too old to tell.
+    pub revision: Option<String>,
     /// The newest feature level that it is known to understand.
     pub feature_level_max: u32,
     /// Why it did not answer.
@@ -207,9 +209,15 @@ fn described(wire: wire::DescribeServersResponse) -> DescribedServers {
         wire::UpgradeState::Ready => UpgradeState::Ready,
         wire::UpgradeState::Blocked | wire::UpgradeState::Unspecified => UpgradeState::Blocked,
     };
-    let server = |wire::DescribedServer { id, release, feature_level_max, silence, maintenance, leads, hands_over }| {
-        let release = Some(release).filter(|release| !release.is_empty());
-        DescribedServer { id, release, feature_level_max, silence, maintenance, leads, hands_over }
+    let server = |server: wire::DescribedServer| DescribedServer {
+        id: server.id,
+        release: Some(server.release).filter(|release| !release.is_empty()),
+        revision: server.revision,
+        feature_level_max: server.feature_level_max,
+        silence: server.silence,
+        maintenance: server.maintenance,
+        leads: server.leads,
+        hands_over: server.hands_over,
     };
     let (feature_level, feature_level_newest) = (wire.feature_level, wire.feature_level_newest);
     DescribedServers {

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use liftbridge_broker::RELEASE;
 use liftbridge_broker::ShownSetting;
 use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
+use liftbridge_version::{RELEASE, REVISION};
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
@@ -18,9 +18,6 @@ use rustix::process::{Resource, getrlimit};
 use crate::config::Listed;
 use crate::logging::Log;
 use crate::platform;
-
-/// The commit that a package was built from.
-const REVISION: Option<&str> = option_env!("SOURCE_REVISION");
 
 /// This process.
 pub(crate) struct Process {

@@ -32,6 +32,7 @@ use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
 use liftbridge_types::{BrokerId, HostPort};
+use liftbridge_version::{RELEASE, REVISION};
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use tokio::runtime::{Builder, Runtime};
@@ -174,7 +175,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     announce("ready", &config, &edges, &supervisor);
     systemd::ready();
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
-    info!(id = %broker.id(), version = env!("CARGO_PKG_VERSION"), tls = config.tls.is_some(), threads, "serving");
+    info!(id = %broker.id(), version = RELEASE, revision = REVISION, tls = config.tls.is_some(), threads, "serving");
     let obeying = async {
         while supervisor.next().await == Asked::Reload {
             live.reload(&edges);
@@ -318,6 +319,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         key_source: Some(Arc::new(config.master_keys.clone())),
         compactors: config.compactors,
         scrub: config.scrub,
+        revision: REVISION,
         boot_id: platform::boot_id(),
         batch_messages_max: config.batch_messages_max,
         batch_time_max: config.batch_time_max,

@@ -6127,6 +6127,9 @@ pub struct DescribedServer {
     /// In maintenance: how many of them it is about to hand over.
     #[prost(uint32, tag = "7")]
     pub hands_over: u32,
+    /// The Git commit that it was built from. Absent: it does not answer, does not know, or is too old to tell.
+    #[prost(string, optional, tag = "8")]
+    pub revision: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetMaintenanceRequest {
@@ -6256,6 +6259,9 @@ pub struct ServerReport {
     pub settings: ::prost::alloc::vec::Vec<ShownSetting>,
     #[prost(message, optional, tag = "16")]
     pub raft: ::core::option::Option<RaftProgress>,
+    /// The Git commit that it was built from.
+    #[prost(string, optional, tag = "17")]
+    pub revision: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamDetails {

@@ -1,7 +1,8 @@
 //! `liftbridge`, which has the commands of `liftbridge-admin` and starts `liftbridged`.
 
 use liftbridge_tests::admin::{Ran, run};
-use liftbridge_tests::server::Server;
+use liftbridge_tests::cluster::Cluster;
+use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
 
 /// A command behind `liftbridge admin`, its columns one space apart.
@@ -44,4 +45,27 @@ async fn server_hands_its_flags_and_exit_code_on() {
     assert_eq!(version.succeeded(), run("liftbridged", &["--version"]).await.succeeded());
     let refused = run("liftbridge", &["server", "--no-such-flag"]).await;
     assert_eq!((refused.code, refused.stderr.starts_with("liftbridged: ")), (2, true), "{}", refused.stderr);
+}
+
+#[tokio::test]
+async fn programs_and_members_show_the_release_and_the_commit() {
+    let printed = run("liftbridged", &["--version"]).await.succeeded();
+    let version = printed.trim().strip_prefix("liftbridged ").unwrap();
+    let revision = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), " (")).unwrap().strip_suffix(')').unwrap();
+    for program in ["liftbridge", "liftbridge-admin"] {
+        assert_eq!(run(program, &["--version"]).await.succeeded(), format!("{program} {version}\n"));
+    }
+
+    let mut cluster = Cluster::start(3, &Options::default()).await;
+    let shown = admin(cluster.members[0].running(), "cluster members").await.succeeded();
+    if revision != "unknown commit" {
+        assert!(revision.len() == 8 && revision.chars().all(|digit| digit.is_ascii_hexdigit()), "{revision}");
+        assert_eq!(shown.matches(version).count(), 3, "{shown}");
+    }
+
+    cluster.members[2].kill().await;
+    let shown = admin(cluster.members[0].running(), "cluster members --format json").await.succeeded();
+    let members: Vec<serde_json::Value> = serde_json::from_str(&shown).unwrap();
+    let releases = Vec::from_iter(members.iter().map(|member| member["release"].as_str()));
+    assert_eq!(releases, [Some(env!("CARGO_PKG_VERSION")), Some(env!("CARGO_PKG_VERSION")), None]);
 }

@@ -21,6 +21,8 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&[]),
         never: &["tokio", "prost", "tonic", "rand", "serde"],
     },
+    // Each commit compiles its users again, so only the crates at the top may use it.
+    Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
     Layer { name: "liftbridge-tls", may_use: MayUse::Only(&[]), never: &["tokio", "tonic", "axum", "hyper"] },
     Layer {
@@ -378,6 +380,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-types",
             "liftbridge-user-stores",
             "liftbridge-registry-client",
+            "liftbridge-version",
         ]),
         never: &["prost", "raft"],
     },
@@ -404,19 +407,24 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-schemas",
             "liftbridge-tables",
             "liftbridge-registry-client",
+            "liftbridge-version",
         ]),
         never: &["prost", "axum", "raft"],
     },
     // One program in front of the other two. It shares the code of one of them and starts the other.
     Layer {
         name: "liftbridge",
-        may_use: MayUse::Only(&["liftbridge-admin"]),
+        may_use: MayUse::Only(&["liftbridge-admin", "liftbridge-version"]),
         never: &["tokio", "prost", "axum", "raft"],
     },
     Layer { name: "liftbridge-dice", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-simulation", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
-    Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-admin"]), never: &[] },
+    Layer {
+        name: "liftbridge-released",
+        may_use: MayUse::Only(&["liftbridge-admin", "liftbridge-version"]),
+        never: &[],
+    },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-fuzz", may_use: MayUse::Everything, never: &[] },
     Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },

@@ -6,6 +6,7 @@ mod health;
 mod maintenance;
 mod members;
 mod remove;
+mod server_version;
 mod servers;
 mod status;
 mod troubled;

@@ -88,6 +88,8 @@ pub struct DescribedServer {
     pub incarnation: BrokerIncarnation,
     /// `None` if it does not answer, or is too old to tell.
     pub release: Option<String>,
+    /// The Git commit that it was built from. `None` if it does not answer, does not know, or is too old to tell.
+    pub revision: Option<String>,
     /// The newest feature level that it is known to understand.
     pub feature_level_max: u32,
     /// Why it did not answer.
@@ -109,6 +111,7 @@ impl DescribedServers {
                 id: id.clone(),
                 incarnation: report.map_or(broker.incarnation, |report| report.incarnation),
                 release: report.map(|report| report.release.clone()),
+                revision: report.and_then(|report| report.revision.clone()),
                 feature_level_max: report.map_or(broker.feature_level, |report| report.feature_level_max),
                 silence: reported.as_ref().err().map(ToString::to_string),
                 is_in_maintenance: broker.is_in_maintenance,
@@ -209,6 +212,7 @@ mod tests {
             id: BrokerId::new("a").unwrap(),
             incarnation: BrokerIncarnation::default(),
             release: None,
+            revision: None,
             feature_level_max,
             silence: (!answers).then(String::new),
             is_in_maintenance: false,

@@ -69,6 +69,7 @@ impl AdminCalls<'_> {
         let Node { member, replicas, histories, settings, .. } = &**self.node;
         let mut report = ServerReport {
             release: RELEASE.to_owned(),
+            revision: self.node.revision.map(str::to_owned),
             feature_level_max: FEATURE_LEVEL,
             incarnation: member.broker_life().incarnation,
             disk_free_bytes: replicas.volume.free_bytes(),

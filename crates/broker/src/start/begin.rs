@@ -150,6 +150,7 @@ pub(crate) async fn begin_node(
         member,
         replicas: Arc::new(replicas),
         advertised: (config.advertised_host.clone(), config.advertised_port),
+        revision: config.revision,
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
         audience: OnceLock::new(),

@@ -108,6 +108,7 @@ pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
             "keeps": known.map(|it| it.hosted_count),
             "leads": known.map(|it| it.led_count),
             "release": report.map(|it| &it.release),
+            "revision": report.and_then(|it| it.revision.as_ref()),
             "disk_free": report.and_then(|it| it.disk_free_bytes),
             "disk_size": report.and_then(|it| it.disk_size_bytes),
         })

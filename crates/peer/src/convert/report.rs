@@ -80,6 +80,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
     let setting = |ShownSetting { name, value, source }| v1::ShownSetting { name, value, source };
     v1::ServerReport {
         release: report.release,
+        revision: report.revision,
         feature_level_max: report.feature_level_max,
         schema_registry: report.schema_registry,
         incarnation: report.incarnation.get(),
@@ -117,6 +118,7 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
     let setting = |v1::ShownSetting { name, value, source }| ShownSetting { name, value, source };
     ServerReport {
         release: wire.release,
+        revision: wire.revision,
         feature_level_max: wire.feature_level_max,
         schema_registry: wire.schema_registry,
         incarnation: BrokerIncarnation::new(wire.incarnation),

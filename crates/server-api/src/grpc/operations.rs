@@ -179,6 +179,7 @@ fn described(described: DescribedServers) -> v1::DescribeServersResponse {
     let server = |server: DescribedServer| v1::DescribedServer {
         id: server.id.to_string(),
         release: server.release.unwrap_or_default(),
+        revision: server.revision,
         feature_level_max: server.feature_level_max,
         silence: server.silence,
         maintenance: server.is_in_maintenance,

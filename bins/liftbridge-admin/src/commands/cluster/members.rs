@@ -5,6 +5,7 @@ use liftbridge_types::HostPort;
 use serde::Serialize;
 
 use super::access::Standings;
+use super::server_version::ServerVersion;
 use crate::failure::{Failure, warn};
 use crate::output::{Output, table};
 
@@ -21,6 +22,9 @@ pub(super) struct MemberView {
     rack: Option<String>,
     incarnation: u64,
     feature_level_max: u32,
+    /// Only `cluster members` asks the servers for this.
+    #[serde(flatten)]
+    version: Option<ServerVersion>,
     partitions: u32,
     leaders: u32,
     /// What it decides by. Only in a cluster in which a server has a policy file.
@@ -29,12 +33,19 @@ pub(super) struct MemberView {
 }
 
 pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let (status, standings) =
-        tokio::join!(client.cluster_status(TroubledPage { skipped: 0, max: 1 }), Standings::ask(client));
+    let (status, standings, described) = tokio::join!(
+        client.cluster_status(TroubledPage { skipped: 0, max: 1 }),
+        Standings::ask(client),
+        client.describe_servers()
+    );
     let mut members = MemberView::all(&status?);
+    // The members matter most when the cluster is in trouble. So they are shown even without their releases.
+    let servers = described.map(|described| described.servers).unwrap_or_default();
     standings.warning.iter().for_each(|warning| warn(warning));
     for member in &mut members {
         member.policy = standings.policy_of(&member.id);
+        let server = servers.iter().find(|server| server.id == member.id);
+        member.version = Some(server.map(ServerVersion::of).unwrap_or_default());
     }
     output.result(&members, || full_table(&members))
 }
@@ -57,6 +68,7 @@ impl MemberView {
             rack: member.rack.clone(),
             incarnation: member.incarnation,
             feature_level_max: member.feature_level_max,
+            version: None,
             partitions: member.partitions_hosted,
             leaders: member.partitions_led,
             policy: None,
@@ -99,6 +111,7 @@ fn full_table(members: &[MemberView]) -> String {
         "LEADS",
         "INCARNATION",
         "FEATURE LEVEL",
+        "RELEASE",
     ];
     header.extend(members.iter().any(|member| member.policy.is_some()).then_some("POLICY"));
     let cells = |member: &MemberView| {
@@ -113,6 +126,7 @@ fn full_table(members: &[MemberView]) -> String {
             member.leaders.to_string(),
             member.incarnation.to_string(),
             member.feature_level_max.to_string(),
+            member.version.as_ref().and_then(ServerVersion::text).unwrap_or_else(|| "unknown".to_owned()),
         ];
         cells.into_iter().chain(member.policy.clone()).collect()
     };

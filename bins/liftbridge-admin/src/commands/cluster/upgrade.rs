@@ -4,6 +4,7 @@ use clap::Subcommand;
 use liftbridge_client::{Client, DescribedServer, DescribedServers, UpgradeState};
 use serde::Serialize;
 
+use super::server_version::ServerVersion;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -33,7 +34,8 @@ struct UpgradeView {
 #[derive(Debug, Serialize)]
 struct ServerRow {
     id: String,
-    release: Option<String>,
+    #[serde(flatten)]
+    version: ServerVersion,
     feature_level_max: u32,
     /// Why it did not answer.
     silence: Option<String>,
@@ -63,11 +65,11 @@ impl UpgradeView {
             UpgradeState::Ready => "ready to finalize",
             _ => "blocked",
         };
-        let row = |DescribedServer { id, release, feature_level_max, silence, .. }| ServerRow {
-            id,
-            release,
-            feature_level_max,
-            silence,
+        let row = |server: DescribedServer| ServerRow {
+            version: ServerVersion::of(&server),
+            id: server.id,
+            feature_level_max: server.feature_level_max,
+            silence: server.silence,
         };
         Self { state, feature_level, feature_level_newest, servers: servers.into_iter().map(row).collect() }
     }
@@ -82,8 +84,8 @@ impl UpgradeView {
         };
         let cells = |row: &ServerRow| {
             let (unknown, answers) = if row.silence.is_some() { ("-", "no") } else { ("older", "yes") };
-            let release = row.release.as_deref().unwrap_or(unknown);
-            vec![row.id.clone(), release.to_owned(), row.feature_level_max.to_string(), answers.to_owned()]
+            let release = row.version.text().unwrap_or_else(|| unknown.to_owned());
+            vec![row.id.clone(), release, row.feature_level_max.to_string(), answers.to_owned()]
         };
         let servers = table(&["SERVER", "RELEASE", "NEWEST LEVEL", "ANSWERS"], self.servers.iter().map(cells));
         format!("state  {state}\nlevel  {level}{later}\n\n{servers}")

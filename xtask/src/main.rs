@@ -38,7 +38,7 @@ enum Command {
     Ci(ci::CiArguments),
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
-    /// Makes the packages of the crates that are published, without building them.
+    /// Packages the client and the commit log with the crates that they need, and builds the packages.
     Packages,
     /// Fails if a released API, `.proto` file, flag, setting, metric or route has changed incompatibly.
     Released(released::ReleasedArguments),

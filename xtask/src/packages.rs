@@ -1,5 +1,5 @@
-//! Checks the crates that are published for other programs: each one can be packaged, and its package contains every
-//! file that its sources include. The check builds nothing and needs no network.
+//! Checks the crates that are meant for other programs: each one can be packaged, and its package contains every file
+//! that its sources include. Nothing is published.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
@@ -7,14 +7,22 @@ use std::path::{Component, Path, PathBuf};
 use crate::workspace::{Failure, cargo, output_of, root, run as run_command};
 
 /// The name and the directory of each crate, in the order in which they are published.
-const PACKAGES: &[(&str, &str)] = &[("liftbridge-types", "crates/types"), ("liftbridge-commitlog", "crates/commitlog")];
+const PACKAGES: &[(&str, &str)] = &[
+    ("liftbridge-types", "crates/types"),
+    ("liftbridge-commitlog", "crates/commitlog"),
+    ("liftbridge-proto", "proto"),
+    ("liftbridge-tls", "crates/tls"),
+    ("liftbridge-auth", "crates/auth"),
+    ("liftbridge-access-wire", "crates/access-wire"),
+    ("liftbridge-client", "crates/client"),
+];
 
 /// The code before the path of an included file.
 const INCLUDES: &[&str] = &["include_str!(\"", "include_bytes!(\""];
 
-/// Creates the packages, and checks that no included file is missing.
+/// Creates the packages, has cargo build each from the others, and checks that no included file is missing.
 pub(crate) fn run() -> Result<(), Failure> {
-    let mut arguments = vec!["package", "--no-verify", "--allow-dirty", "--offline", "--quiet"];
+    let mut arguments = vec!["package", "--locked", "--allow-dirty", "--offline", "--quiet"];
     arguments.extend(PACKAGES.iter().flat_map(|(name, _)| ["-p", name]));
     run_command(&mut cargo(arguments))?;
     for (name, folder) in PACKAGES {

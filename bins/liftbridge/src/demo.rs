@@ -109,6 +109,8 @@ Try in another terminal:
   kcat -b {kafka} -C -t weather -c 2
   {program} admin --address {grpc} streams list
 
+A server with the same protocols that keeps its data: {program} server --kafka-listen on --embedded-nats
+
 Ctrl-C stops the server and deletes its data."
     )
 }

@@ -16,6 +16,7 @@ impl Arguments {
             ("--listen", "listen", text(&self.listen)),
             ("--port", "port", text(&self.port)),
             ("--http-listen", "http.listen", text(&self.http_listen)),
+            ("--kafka-listen", "kafka.listen", list(&self.kafka_listen)),
             ("--level", "logging.level", text(&self.level)),
             ("--tls-cert", "tls.cert", text(&self.tls_cert)),
             ("--tls-key", "tls.key", text(&self.tls_key)),
@@ -86,6 +87,7 @@ mod tests {
         check("liftbridged -d /x -p 1 -l debug", &[("data.dir", "/x"), ("port", "1"), ("logging.level", "debug")]);
         check("liftbridged --id a --ns b", &[("clustering.server.id", "a"), ("clustering.namespace", "b")]);
         check("liftbridged -e --nc f", &[("nats.embedded", "true"), ("nats.embedded.config", "f")]);
+        check("liftbridged --kafka-listen on", &[("kafka.listen", "[on]")]);
         check("liftbridged -n a,b -n c", &[("nats.servers", "[a,b, c]")]);
         check("liftbridged --raft-bootstrap-seed", &[("clustering.raft.bootstrap.seed", "true")]);
     }

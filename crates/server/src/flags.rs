@@ -26,6 +26,9 @@ pub(crate) struct Arguments {
     /// `http.listen`: address of health, metrics and the HTTP API, or `off`.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http_listen: Option<String>,
+    /// `kafka.listen`: address for Kafka's clients, or `on` for 127.0.0.1:9092.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) kafka_listen: Vec<String>,
     /// `logging.level`: debug, info, warn or error.
     #[arg(short, long, value_name = "LEVEL")]
     pub(crate) level: Option<String>,

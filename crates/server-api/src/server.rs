@@ -11,6 +11,7 @@ use liftbridge_gate::{Door, Gate};
 use liftbridge_links::{Links, LinksConfig};
 use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, LocalSocket, Protocol, Tls};
 
+use crate::AlternateAddresses;
 use crate::grpc::{ApiService, GrpcServer};
 
 /// The address at which clients are served, and the limits.
@@ -18,6 +19,8 @@ use crate::grpc::{ApiService, GrpcServer};
 pub struct ServerConfig {
     /// The address of the API, `host:port`. With port 0 the system chooses one.
     pub grpc_address: String,
+    /// What clients are told if they connect to one of these addresses.
+    pub alternate_addresses: AlternateAddresses,
     /// The certificates; `None` = no encryption.
     pub tls: Option<Arc<Tls>>,
     /// How many API connections there may be at the same time.
@@ -86,7 +89,7 @@ impl Server {
                     .tasks
                     .spawn(self.lifetime.stopping.clone().run_until_cancelled_owned(Arc::clone(&links).run()));
                 let service = ApiService::new(broker.clone(), links, gate, inspector, self.lifetime.clone());
-                GrpcServer::new(service, self.config.message_bytes_max).await
+                GrpcServer::new(service, self.config.message_bytes_max, self.config.alternate_addresses.clone()).await
             }
         };
         grpc.set_serving(broker.ready().is_ok()).await;

@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod alternate_addresses;
 mod audit;
 mod clustering;
 mod data_directory;
@@ -69,6 +70,7 @@ const ACTIVITY_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Config {
     pub(crate) addresses: Addresses,
+    pub(crate) alternate_addresses: liftbridge_server_api::AlternateAddresses,
     /// `None` = no HTTP listener.
     pub(crate) http: Option<HostPort>,
     pub(crate) http_tls: HttpTls,
@@ -161,6 +163,8 @@ pub(crate) enum ConfigError {
     Tiered(#[from] tiered::TieredError),
     #[error(transparent)]
     Schemas(#[from] schemas::SchemasError),
+    #[error(transparent)]
+    AlternateAddress(#[from] alternate_addresses::AlternateAddressError),
     #[error("`listen`: {0}")]
     Listen(AddressError),
     #[error("`host`: {0}")]
@@ -226,6 +230,7 @@ impl Config {
             kafka: kafka(&settings, &addresses, &clustering, tls.is_some())?,
             console: console(&settings, &addresses)?,
             addresses,
+            alternate_addresses: alternate_addresses::parse(&settings.list("alternate.addresses"))?,
             http: http(&settings)?,
             http_api: http_api(&settings)?,
             registry_api: api_limits(&settings)?,

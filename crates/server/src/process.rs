@@ -275,6 +275,7 @@ async fn bind_grpc_and_http(
 ) -> Result<ApiListeners, StartError> {
     let grpc = ServerConfig {
         grpc_address: bindable(&config.addresses.bind),
+        alternate_addresses: config.alternate_addresses.clone(),
         tls: tls.clone(),
         connections_max: shares.api,
         message_bytes_max: config.message_bytes_max,

@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 use super::admission::{Call, ask};
 use super::service::unary;
 use super::{ApiService, convert, status};
+use crate::AlternateAddresses;
 
 /// How many consumer groups one answer lists at most.
 pub(super) const GROUPS_MAX: usize = 1000;
@@ -186,6 +187,7 @@ impl ApiService {
         Call { caller, request }: Call<v1::ClusterStatusRequest>,
     ) -> Result<v1::ClusterStatusResponse, Status> {
         let admitted = ask(&caller, Need::on_cluster(Action::ClusterStatus))?;
+        let alternates = AlternateAddresses::of(&request);
         let page = convert::troubled_page(&request.into_inner());
         let described =
             self.broker.admin().describe_cluster(&admitted, page, |name| caller.sees(Resource::stream(name)));
@@ -194,7 +196,11 @@ impl ApiService {
         let maintained = maintained
             .map(|it| format!("`{0}` is in maintenance until `liftbridge-admin cluster maintenance off {0}`", it.id));
         let warnings = self.size_warning(&admitted).into_iter().chain(maintained).collect();
-        Ok(convert::cluster_status(described, warnings))
+        let mut answer = convert::cluster_status(described, warnings);
+        for member in &mut answer.members {
+            alternates.replace(&member.id, &mut member.host, &mut member.port);
+        }
+        Ok(answer)
     }
 
     async fn on_remove_member(

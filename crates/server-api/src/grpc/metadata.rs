@@ -11,6 +11,7 @@ use tonic::Status;
 use super::admission::{Call, ask};
 use super::client_metadata::CLIENT_BYTES_MAX;
 use super::{ApiService, client_metadata, convert, status};
+use crate::AlternateAddresses;
 
 /// The most streams, and the most groups, that one request may name. An unknown name takes far more in the answer.
 const NAMES_MAX: usize = 100_000;
@@ -30,6 +31,7 @@ impl ApiService {
     ) -> Result<api::FetchMetadataResponse, Status> {
         let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         let wants_everything = client_metadata::wants_everything(request.metadata());
+        let alternates = AlternateAddresses::of(&request);
         let wire = request.into_inner();
         let wire = api::FetchMetadataRequest { streams: distinct(wire.streams)?, groups: distinct(wire.groups)? };
         // A stream or group that the client must not see looks like one that does not exist.
@@ -45,6 +47,9 @@ impl ApiService {
             let stream_metadata = wire.streams.iter().cloned().map(describe).collect();
             api::FetchMetadataResponse { stream_metadata, ..self.brokers(&admitted) }
         };
+        for broker in &mut answer.brokers {
+            alternates.replace(&broker.id, &mut broker.host, &mut broker.port);
+        }
         let describe_group = |id: String| match self
             .broker
             .groups()

@@ -48,6 +48,7 @@ use super::schemas::SCHEMAS_REQUEST_BYTES_MAX;
 use super::socket::Socket;
 use super::subscribe::SubscribeRoute;
 use super::{ApiService, flatbuffers, status};
+use crate::AlternateAddresses;
 
 /// How many calls one connection may have at the same time. A Go client has one connection to a server, and calls
 /// above this limit silently wait. So the limit allows all subscriptions that a server accepts by default, and other
@@ -77,6 +78,7 @@ pub(crate) struct GrpcServer {
     /// The routes of calls whose messages are FlatBuffers.
     flatbuffers: Routes,
     health: Health,
+    alternate_addresses: AlternateAddresses,
     /// How many connections there have been so far.
     connections: Arc<AtomicU64>,
 }
@@ -84,7 +86,11 @@ pub(crate) struct GrpcServer {
 impl GrpcServer {
     /// The services of the API. `message_bytes_max` is the largest message that it stores. The health service reports
     /// that the server is not ready yet.
-    pub(crate) async fn new(service: ApiService, message_bytes_max: usize) -> Self {
+    pub(crate) async fn new(
+        service: ApiService,
+        message_bytes_max: usize,
+        alternate_addresses: AlternateAddresses,
+    ) -> Self {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
         let publishing = service.clone();
         let publish = tower::service_fn(move |request: Request<_>| {
@@ -115,7 +121,7 @@ impl GrpcServer {
         let router = router.route_service(PUBLISH_ASYNC_PATH, publish.clone()).route_service(APPEND_PATH, publish);
         let router = router.route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
-        Self { gate, routes, flatbuffers, health, connections: Arc::default() }
+        Self { gate, routes, flatbuffers, health, alternate_addresses, connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -148,6 +154,9 @@ impl Serve for GrpcServer {
         let stopping = lifetime.stopping.child_token();
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectionId::new(connection_number, &open));
+            if request.uri().authority().is_some_and(|dialed| self.alternate_addresses.contains(dialed)) {
+                request.extensions_mut().insert(self.alternate_addresses.clone());
+            }
             let hold = valve.on_call();
             let call = memory.begin(request).map(|(memory, request)| {
                 // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.

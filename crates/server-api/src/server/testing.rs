@@ -95,6 +95,7 @@ pub(crate) async fn bind() -> Server {
 pub(crate) async fn bind_with(tls: Option<Arc<Tls>>) -> Server {
     let config = ServerConfig {
         grpc_address: "127.0.0.1:0".to_owned(),
+        alternate_addresses: crate::AlternateAddresses::default(),
         tls,
         connections_max: 16,
         message_bytes_max: MESSAGE_BYTES_MAX,

@@ -22,6 +22,12 @@ pub(super) const KEYS: &[Key] = &[
         "9292",
         "Port of the API where `listen` has none, and the one clients are told. 0 lets the system choose.",
     ),
+    unset(
+        "alternate.addresses",
+        Kind::List,
+        "Addresses of the API for clients in another network, each as `SERVER-ID=HOST:PORT`. A client that connects to \
+         one of them is told these in place of `host` and `port`. Set the same list on all servers.",
+    ),
     works(
         "http.listen",
         Kind::Text,

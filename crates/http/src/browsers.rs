@@ -71,15 +71,17 @@ impl FromStr for Origin {
 #[derive(Debug)]
 pub(super) struct Browsers {
     origins: Vec<Origin>,
+    /// The name of this server. No other site can have a page with that name.
+    host: Option<String>,
     is_on_loopback: bool,
 }
 
 impl Browsers {
-    pub(super) fn new(origins: Vec<Origin>, is_on_loopback: bool) -> Self {
+    pub(super) fn new(origins: Vec<Origin>, host: Option<String>, is_on_loopback: bool) -> Self {
         if origins.iter().any(|origin| origin.host.is_none()) {
             warn!("`http.origins` has `*`: every web page that a user of this network opens can publish and read");
         }
-        Self { origins, is_on_loopback }
+        Self { origins, host, is_on_loopback }
     }
 
     /// Checks a request, and returns the origin of its page if it has one.
@@ -113,6 +115,7 @@ impl Browsers {
         let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
         let name = authority.host().to_ascii_lowercase();
         name == "localhost"
+            || self.host.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(&name))
             || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || self.origins.iter().any(|origin| origin.host.as_ref() == Some(&name))
     }
@@ -169,10 +172,11 @@ mod tests {
         let is_admitted = |is_on_loopback, headers: &[(&str, &str)]| {
             let request =
                 headers.iter().fold(Request::builder(), |request, (name, value)| request.header(*name, *value));
-            let browsers = Browsers::new(vec!["https://app.example".parse().unwrap()], is_on_loopback);
+            let browsers =
+                Browsers::new(vec!["https://app.example".parse().unwrap()], Some("Log".into()), is_on_loopback);
             browsers.admit(&request.body(().into()).unwrap()).is_ok()
         };
-        for host in ["localhost:9293", "127.0.0.1", "[::1]:9293", "app.example"] {
+        for host in ["localhost:9293", "127.0.0.1", "[::1]:9293", "app.example", "log:9293"] {
             assert!(is_admitted(true, &[("host", host)]), "{host}");
         }
         assert!(!is_admitted(true, &[("host", "other.example")]) && is_admitted(false, &[("host", "other.example")]));

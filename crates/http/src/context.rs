@@ -35,6 +35,8 @@ const BODIES: Purpose =
 pub struct HttpApiConfig {
     /// The web pages that may use it.
     pub origins: Vec<Origin>,
+    /// The name at which clients are told to reach this server, if it is set.
+    pub host: Option<String>,
     /// The most bytes of request bodies that are held to be checked. At least 32 MiB.
     pub body_bytes_max: usize,
 }
@@ -66,7 +68,7 @@ impl Api {
             is_on_loopback,
             message_bytes_max,
             bodies: Pool::of_bytes(BODIES, config.body_bytes_max),
-            browsers: Browsers::new(config.origins, is_on_loopback),
+            browsers: Browsers::new(config.origins, config.host, is_on_loopback),
             whole_reads: Pool::of_places(WHOLE_READS, WHOLE_READS_MAX),
             turns: std::array::from_fn(|_| AtomicU32::new(0)),
         }

@@ -20,6 +20,8 @@ pub struct HttpConfig {
     pub address: String,
     /// How many connections there may be at the same time.
     pub connections_max: usize,
+    /// Whether only local clients reach it although its address is not loopback, as behind a container's port.
+    pub counts_as_loopback: bool,
     /// The routes for publishing and reading; `None` = it serves only health and metrics.
     pub api: Option<HttpApiConfig>,
     /// The web console; `None` = there is none.
@@ -69,7 +71,7 @@ impl HttpListener {
         let HttpConfig { tls, message_bytes_max, inspector, are_metrics_open, gate, .. } = config;
         let is_encrypted = tls != HttpTls::None;
         let bound = Self { address: listener.address(), backend: Arc::default() };
-        let is_on_loopback = bound.address.ip().is_loopback();
+        let is_on_loopback = config.counts_as_loopback || bound.address.ip().is_loopback();
         let new_api =
             |config| Api::new(config, message_bytes_max, is_on_loopback, Arc::clone(&bound.backend), lifetime.clone());
         let console = config.console.map(|config| {
@@ -96,7 +98,8 @@ impl HttpListener {
     pub async fn bind_registry(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
         let listener = config.listen("schemas").await?;
         let bound = Self { address: listener.address(), backend: Arc::default() };
-        let (is_on_loopback, backend) = (bound.address.ip().is_loopback(), Arc::clone(&bound.backend));
+        let is_on_loopback = config.counts_as_loopback || bound.address.ip().is_loopback();
+        let backend = Arc::clone(&bound.backend);
         let api = config.api.unwrap_or_default();
         let api = Api::new(api, config.message_bytes_max, is_on_loopback, backend, lifetime.clone());
         lifetime.tasks.spawn(listener.run(lifetime.clone(), HttpServer::of_registry(config.gate, api, config.tls)));

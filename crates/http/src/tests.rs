@@ -18,7 +18,8 @@ async fn bind(certificates: Option<Arc<Tls>>, gate: Gate, lifetime: &Lifetime) -
     let config = HttpConfig {
         address: "127.0.0.1:0".to_owned(),
         connections_max: 16,
-        api: Some(HttpApiConfig { origins: Vec::new(), body_bytes_max: 64 << 20 }),
+        counts_as_loopback: false,
+        api: Some(HttpApiConfig { origins: Vec::new(), host: None, body_bytes_max: 64 << 20 }),
         console: None,
         tls: if certificates.is_some() { HttpTls::Mutual } else { HttpTls::None },
         certificates,

@@ -73,6 +73,8 @@ pub(crate) struct Config {
     pub(crate) alternate_addresses: liftbridge_server_api::AlternateAddresses,
     /// `None` = no HTTP listener.
     pub(crate) http: Option<HostPort>,
+    /// Whether the HTTP listener counts as one on loopback, whatever its address is.
+    pub(crate) http_counts_as_loopback: bool,
     pub(crate) http_tls: HttpTls,
     /// `None` = the HTTP listener serves only health and metrics.
     pub(crate) http_api: Option<HttpApiConfig>,
@@ -232,6 +234,7 @@ impl Config {
             addresses,
             alternate_addresses: alternate_addresses::parse(&settings.list("alternate.addresses"))?,
             http: http(&settings)?,
+            http_counts_as_loopback: settings.flag("http.loopback"),
             http_api: http_api(&settings)?,
             registry_api: api_limits(&settings)?,
             http_tls: http_tls(&settings, tls.as_ref())?,

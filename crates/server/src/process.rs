@@ -288,6 +288,7 @@ async fn bind_grpc_and_http(
     let http_at = |address| HttpConfig {
         address: bindable(address),
         connections_max: shares.http,
+        counts_as_loopback: config.http_counts_as_loopback,
         api: config.http_api.clone(),
         console: config.console.clone(),
         certificates: tls.clone(),
@@ -303,7 +304,13 @@ async fn bind_grpc_and_http(
     }
     if let Some(address) = &config.schemas.listen {
         let api = Some(config.registry_api.clone());
-        let own = HttpConfig { connections_max: shares.registry, api, console: None, ..http_at(address) };
+        let own = HttpConfig {
+            connections_max: shares.registry,
+            counts_as_loopback: false,
+            api,
+            console: None,
+            ..http_at(address)
+        };
         registry = Some(HttpListener::bind_registry(own, server.lifetime()).await.map_err(StartError::RegistryBind)?);
     }
     Ok(ApiListeners { server, http, registry })
@@ -362,8 +369,13 @@ fn random_server_id() -> BrokerId {
 fn console_url(config: &Config, edges: &Edges) -> Option<String> {
     let address = edges.http.as_ref().map(HttpListener::address).filter(|_| config.console.is_some())?;
     let scheme = if config.http_tls == HttpTls::None { "http" } else { "https" };
-    let host =
-        if address.ip().is_unspecified() { config.addresses.advertised_host.clone() } else { address.ip().to_string() };
+    let host = if !address.ip().is_unspecified() {
+        address.ip().to_string()
+    } else if config.http_counts_as_loopback {
+        "localhost".to_owned()
+    } else {
+        config.addresses.advertised_host.clone()
+    };
     Some(format!("{scheme}://{}/console/", HostPort::new(&host, address.port())))
 }
 

@@ -70,7 +70,9 @@ impl Guard {
         let first_user = config.access.first_user.as_ref().map(|(name, password)| (&**name, password));
         self.gate.found(first_user).await.map_err(StartError::FirstUser)?;
         self.upkeep.spawn(self.gate.clone().run_upkeep(config.access.audit.stream));
-        let is_exposed = config.console.is_some() && config.http.as_ref().is_some_and(|http| !is_loopback(&http.host));
+        let is_local =
+            config.http_counts_as_loopback || config.http.as_ref().is_none_or(|http| is_loopback(&http.host));
+        let is_exposed = config.console.is_some() && !is_local;
         let has_certificates = config.tls.as_ref().is_some_and(|tls| tls.client_authorities.is_some());
         if is_exposed && !has_certificates && !self.gate.heeds_credentials() {
             warn!("the console is not on loopback, so it needs a login: add a user with `liftbridge-admin users add`");

@@ -68,6 +68,7 @@ async fn bind_http(Server { config, lifetime, .. }: &Server) -> HttpListener {
     let config = HttpConfig {
         address: "127.0.0.1:0".to_owned(),
         connections_max: 16,
+        counts_as_loopback: false,
         api: None,
         console: None,
         certificates: config.tls.clone(),

@@ -34,6 +34,13 @@ pub(super) const KEYS: &[Key] = &[
         "127.0.0.1:9293",
         "Address of `/health`, `/ready`, `/metrics` and the HTTP API, written like `listen`; `off` for none.",
     ),
+    works(
+        "http.loopback",
+        Kind::Flag,
+        "false",
+        "Treat `http.listen` as a loopback address: the HTTP API and the console are on, and need a login only where \
+         the rules do. For a container whose port is published on loopback only.",
+    ),
     unset(
         "http.api",
         Kind::Flag,

@@ -57,7 +57,7 @@ pub(super) const KEYS: &[Key] = &[
         "console.enabled",
         Kind::Flag,
         "Whether the HTTP listener serves the web console. Unset = on if `http.listen` is a loopback address, unless \
-         `http.api` is off. On other addresses it always needs a login.",
+         `http.api` is off. On other addresses it needs a login, unless `http.loopback` is set.",
     ),
     unset(
         "console.hosts",

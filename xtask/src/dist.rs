@@ -1,4 +1,5 @@
-//! Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
+//! Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums. macOS gets
+//! only the archive, the list and the checksums.
 //!
 //! The same commit and the same tools give the same bytes. So every file has the time of the commit, and every archive
 //! has a fixed order and owner.
@@ -10,6 +11,7 @@ mod image;
 mod parts;
 mod programs;
 mod release;
+mod target;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,23 +20,13 @@ use std::process::Command;
 use crate::workspace::{Failure, output_of, root};
 use files::{copy, copy_tree, create_folder, failed, names_in, remove_folder, write};
 use release::{Release, VERSION};
-
-/// The programs that the packing starts, and where each comes from.
-const TOOLS: &[(&str, &str)] = &[
-    ("git", "Debian's package `git`"),
-    ("tar", "Debian's package `tar`"),
-    ("gzip", "Debian's package `gzip`"),
-    ("sha256sum", "Debian's package `coreutils`"),
-    ("cc", "Debian's package `gcc`"),
-    ("strip", "Debian's package `binutils`"),
-    ("readelf", "Debian's package `binutils`"),
-    ("dpkg-deb", "Debian's package `dpkg`"),
-    ("buildah", "Debian's package `buildah`"),
-    ("helm", "conda-forge's package `kubernetes-helm`"),
-];
+use target::Target;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DistArguments {
+    /// The system to make the files for. Without it, that of this machine.
+    #[arg(long, value_enum)]
+    target: Option<Target>,
     /// Pack the three programs in this folder, and build none.
     #[arg(long, value_name = "DIRECTORY")]
     programs: Option<PathBuf>,
@@ -46,29 +38,32 @@ pub(crate) struct DistArguments {
 /// Builds the programs and packs them.
 pub(crate) fn run(arguments: &DistArguments) -> Result<(), Failure> {
     // The build is long, so everything that can fail early comes before it.
-    check_tools()?;
-    let release = Release::of_checkout(empty_output_folder(arguments.out.as_deref())?)?;
-    let parts = parts::find()?;
-    let chart_files = chart::pack(&release)?;
+    let target = Target::choose(arguments.target)?;
+    check_tools(target)?;
+    let release = Release::of_checkout(target, empty_output_folder(arguments.out.as_deref())?)?;
+    let parts = parts::find(target)?;
+    let mut names = Vec::new();
+    if target.is_linux() {
+        names.extend(chart::pack(&release)?);
+    }
     let built = match &arguments.programs {
         Some(folder) => folder.clone(),
         None => programs::build(&release)?,
     };
 
     let usr = release.work().join("usr");
-    let is_static = programs::install(&built, &usr)?;
-    if !is_static {
+    let is_static = programs::install(target, &built, &usr)?;
+    if target.is_linux() && !is_static {
         eprintln!("warning: the programs need shared libraries, so they do not start in the image");
     }
     write(&usr.join("share/doc/liftbridge/third-party-licenses.txt"), parts::licenses(&parts, is_static)?)?;
 
-    let mut names = vec![
-        pack_archive(&release, &usr)?,
-        deb::pack(&release, &usr, is_static)?,
-        image::pack(&release, &usr)?,
-        parts::write_list(&release, &parts, is_static)?,
-    ];
-    names.extend(chart_files);
+    names.push(pack_archive(&release, &usr)?);
+    names.push(parts::write_list(&release, &parts, is_static)?);
+    if target.is_linux() {
+        names.push(deb::pack(&release, &usr, is_static)?);
+        names.push(image::pack(&release, &usr)?);
+    }
     names.sort();
     let sums = output_of(Command::new("sha256sum").args(&names).current_dir(&release.out))?;
     write(&release.out.join("SHA256SUMS"), &sums)?;
@@ -78,18 +73,16 @@ pub(crate) fn run(arguments: &DistArguments) -> Result<(), Failure> {
 }
 
 /// Names all missing tools at once.
-fn check_tools() -> Result<(), Failure> {
+fn check_tools(target: Target) -> Result<(), Failure> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_missing = |tool: &str| !std::env::split_paths(&path).any(|folder| folder.join(tool).is_file());
-    let mut missing: Vec<_> = TOOLS.iter().copied().filter(|(tool, _)| is_missing(tool)).collect();
-    if !Path::new(image::AUTHORITIES).is_dir() {
-        missing.push((image::AUTHORITIES, "Debian's package `ca-certificates`"));
+    let missing = target.tools().into_iter().filter(|tool| is_missing(&tool.name));
+    let mut lines: Vec<_> =
+        missing.map(|tool| format!("`{}` is missing: install {}", tool.name, tool.source)).collect();
+    if target.is_linux() && !Path::new(image::AUTHORITIES).is_dir() {
+        lines.push(format!("`{}` is missing: install Debian's package `ca-certificates`", image::AUTHORITIES));
     }
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let lines: Vec<_> = missing.iter().map(|(tool, source)| format!("`{tool}` is missing: install {source}")).collect();
-    Err(Failure(lines.join("\n       ")))
+    if lines.is_empty() { Ok(()) } else { Err(Failure(lines.join("\n       "))) }
 }
 
 /// Only `dist/` is emptied. A folder that the user names may hold other files.
@@ -107,11 +100,13 @@ fn empty_output_folder(given: Option<&Path>) -> Result<PathBuf, Failure> {
 
 /// The archive has the layout of `/usr/local`.
 fn pack_archive(release: &Release, usr: &Path) -> Result<String, Failure> {
-    let top = format!("liftbridge-{VERSION}-linux-amd64");
+    let top = format!("liftbridge-{VERSION}-{}", release.target.platform());
     let folder = release.work().join("archive");
     let documents = folder.join(&top).join("share/doc/liftbridge");
     copy_tree(usr, &folder.join(&top))?;
-    for source in ["LICENSE", "ops/liftbridge.service", "ops/deb/liftbridge.yaml"].map(|path| root().join(path)) {
+    let for_systemd = ["ops/liftbridge.service", "ops/deb/liftbridge.yaml"];
+    let sources = ["LICENSE"].into_iter().chain(for_systemd.into_iter().filter(|_| release.target.is_linux()));
+    for source in sources.map(|path| root().join(path)) {
         copy(&source, &documents.join(source.file_name().unwrap_or_default()))?;
     }
     let name = format!("{top}.tar.gz");

@@ -47,6 +47,7 @@ pub(super) fn pack(release: &Release, usr: &Path, is_static: bool) -> Result<Str
     }
     let control = read(&ops.join("deb/control"))?
         .replace("@VERSION@", &version)
+        .replace("@ARCHITECTURE@", release.target.architecture())
         .replace("@MAINTAINER@", maintainer)
         .replace("@KIBIBYTES@", &kibibytes.to_string())
         .replace("@LIBRARIES@", if is_static { "" } else { ", libc6, libgcc-s1" });
@@ -56,7 +57,7 @@ pub(super) fn pack(release: &Release, usr: &Path, is_static: bool) -> Result<Str
     // dpkg-deb lowers only the times that are later than the commit's.
     let time = format!("--date=@{}", release.epoch);
     run(Command::new("find").arg(&tree).args(["-exec", "touch", &time, "{}", "+"]))?;
-    let name = format!("liftbridge_{version}_amd64.deb");
+    let name = format!("liftbridge_{version}_{}.deb", release.target.architecture());
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zgzip", "-z6", "--build"]).arg(&tree).arg(release.out.join(&name));
     output_of(build.env("SOURCE_DATE_EPOCH", &release.epoch))?;

@@ -31,13 +31,15 @@ pub(super) fn pack(release: &Release, usr: &Path) -> Result<String, Failure> {
     };
     let mut build = buildah();
     build.args(["build", "--isolation", "chroot", "--layers=false", "--timestamp", &release.epoch]);
+    let architecture = release.target.architecture();
+    build.arg(format!("--platform=linux/{architecture}"));
     for (label, value) in [("version", VERSION), ("revision", &release.revision), ("licenses", "Apache-2.0")] {
         build.arg(format!("--label=org.opencontainers.image.{label}={value}"));
     }
     output_of(build.args(["--tag", "liftbridge", "--file"]).arg(root().join("ops/Dockerfile")).arg(&release.out))?;
     // An archive that buildah writes has the time of the build in it.
     output_of(buildah().args(["push", "liftbridge", &format!("oci:layout:liftbridge:{VERSION}")]).current_dir(&work))?;
-    let name = format!("liftbridge-{VERSION}-image-amd64.tar");
+    let name = format!("liftbridge-{VERSION}-image-{architecture}.tar");
     release.tar(&work.join("layout"), &name)?;
     Ok(name)
 }

@@ -7,8 +7,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::files::{names_in, read, write};
-use super::programs::{PROGRAMS, TARGET};
+use super::programs::PROGRAMS;
 use super::release::{Release, VERSION};
+use super::target::Target;
 use crate::workspace::{Failure, cargo, output_of, root};
 
 /// Crates keep their licenses in files whose names begin like this.
@@ -23,8 +24,9 @@ pub(super) struct Metadata {
 }
 
 impl Metadata {
-    pub(super) fn read() -> Result<Self, Failure> {
-        let text = output_of(&mut cargo(["metadata", "--locked", "--format-version=1", "--filter-platform", TARGET]))?;
+    pub(super) fn read(target: Target) -> Result<Self, Failure> {
+        let text =
+            output_of(cargo(["metadata", "--locked", "--format-version=1", "--filter-platform"]).arg(target.triple()))?;
         serde_json::from_str(&text).map_err(|error| Failure(format!("cannot read cargo's metadata: {error}")))
     }
 }
@@ -48,11 +50,12 @@ pub(super) struct Part {
 /// The crates in the programs, by their package URLs.
 pub(super) type Parts = BTreeMap<String, Part>;
 
-pub(super) fn find() -> Result<Parts, Failure> {
+pub(super) fn find(target: Target) -> Result<Parts, Failure> {
     // The graph of `cargo metadata` also has the crates that only tests turn on.
-    let mut tree = cargo(["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=depth", "--target", TARGET]);
+    let mut tree =
+        cargo(["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=depth", "--target", target.triple()]);
     let mut graph = parse_tree(&output_of(tree.args(PROGRAMS.iter().flat_map(|name| ["--package", name])))?);
-    let parts = Metadata::read()?.packages.into_iter().filter_map(|package| {
+    let parts = Metadata::read(target)?.packages.into_iter().filter_map(|package| {
         let (url, dependencies) = graph.remove_entry(&package_url(&package.name, &package.version))?;
         Some((url, Part { package, dependencies }))
     });
@@ -89,8 +92,7 @@ pub(super) fn write_list(release: &Release, parts: &Parts, is_static: bool) -> R
     let mut contents = PROGRAMS.map(|name| package_url(name, VERSION)).to_vec();
     if is_static {
         // An update of the system does not mend this library inside the programs. So scanners must know of it.
-        let found = output_of(std::process::Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
-        let version = found.trim().trim_start_matches("glibc ");
+        let version = c_library_version(release.target)?;
         let url = format!("pkg:generic/glibc@{version}");
         let licenses = json!([{ "expression": "LGPL-2.1-or-later" }]);
         components.push(json!({
@@ -111,9 +113,20 @@ pub(super) fn write_list(release: &Release, parts: &Parts, is_static: bool) -> R
         "components": components,
         "dependencies": dependencies,
     });
-    let name = format!("liftbridge-{VERSION}.cdx.json");
+    let name = format!("liftbridge-{VERSION}-{}.cdx.json", release.target.platform());
     write(&release.out.join(&name), format!("{document:#}\n"))?;
     Ok(name)
+}
+
+/// The version of the C library that the target's compiler links, such as `2.36`.
+fn c_library_version(target: Target) -> Result<String, Failure> {
+    let list_macros = ["-E", "-dM", "-include", "features.h", "-x", "c", "/dev/null"];
+    let macros = output_of(std::process::Command::new(target.tool("gcc")).args(list_macros))?;
+    let value = |name: &str| {
+        let found = macros.lines().find_map(|line| line.strip_prefix(&format!("#define {name} ")));
+        found.ok_or_else(|| Failure(format!("`{}` does not use the GNU C Library", target.tool("gcc"))))
+    };
+    Ok(format!("{}.{}", value("__GLIBC__")?, value("__GLIBC_MINOR__")?))
 }
 
 fn component(url: &str, package: &Package, lock: &str) -> Value {

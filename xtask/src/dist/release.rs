@@ -1,15 +1,17 @@
-//! The facts that all files of a release share: version, commit and time.
+//! The facts that all files of a release share: target, version, commit and time.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::files::{names_in, set_usual_modes};
+use super::target::Target;
 use crate::workspace::{Failure, output_of, root, run};
 
 /// All crates of the workspace have the same version.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) struct Release {
+    pub(super) target: Target,
     /// The absolute path of the folder for the finished files.
     pub(super) out: PathBuf,
     /// The short name of the commit.
@@ -23,7 +25,7 @@ pub(super) struct Release {
 }
 
 impl Release {
-    pub(super) fn of_checkout(out: PathBuf) -> Result<Self, Failure> {
+    pub(super) fn of_checkout(target: Target, out: PathBuf) -> Result<Self, Failure> {
         let git = |arguments: &[&str]| output_of(Command::new("git").args(arguments).current_dir(root()));
         let of_commit = |field: &str| -> Result<String, Failure> {
             // Without `--abbrev`, the length of the name depends on the size of the clone.
@@ -35,7 +37,7 @@ impl Release {
             eprintln!("warning: the release names the commit `{revision}`, but the work tree has other changes");
         }
         let (epoch, date, maintainer) = (of_commit("%ct")?, of_commit("%cD")?, of_commit("%cn <%ce>")?);
-        Ok(Self { out, revision, epoch, date, maintainer })
+        Ok(Self { target, out, revision, epoch, date, maintainer })
     }
 
     /// The folder for unfinished files. It stays only after a failure.
@@ -47,7 +49,7 @@ impl Release {
     /// file without compression.
     pub(super) fn tar(&self, folder: &Path, name: &str) -> Result<(), Failure> {
         set_usual_modes(folder)?;
-        let mut tar = Command::new("tar");
+        let mut tar = Command::new(self.target.tar());
         tar.args(["--create", "--format=gnu", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
         tar.arg(format!("--mtime=@{}", self.epoch));
         tar.args((!name.ends_with(".tar")).then_some("--use-compress-program=gzip --no-name"));

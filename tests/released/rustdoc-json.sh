@@ -5,9 +5,4 @@
 # libraries again.
 set -euo pipefail
 
-# The released crates, and those whose types they export again. The others would only cost time.
-for crate in client commitlog types auth proto; do
-    if [[ " $* " == *" --crate-name liftbridge_${crate} "* ]]; then
-        RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json
-    fi
-done
+RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json

@@ -11,8 +11,35 @@ use std::thread;
 use crate::workspace::{Failure, build_programs, cargo, shown};
 
 const ALL: &[&str] = &["test", "--workspace", "--locked", "--no-fail-fast"];
-const SYSTEM: &[&str] =
-    &["test", "--workspace", "--test", "system", "--locked", "--", "--test-threads", "1", "--exact"];
+/// The tests with `#[ignore]`. In documentation, `ignore` marks what is no test, so doctests are left out.
+const SLOW: &[&str] = &[
+    "test",
+    "--workspace",
+    "--locked",
+    "--no-fail-fast",
+    "--lib",
+    "--bins",
+    "--test",
+    "*",
+    "--",
+    "--ignored",
+    "--skip",
+    BY_HAND,
+];
+/// This test needs a release build, gigabytes of memory and all open files. `CONTRIBUTING.md` has its command.
+const BY_HAND: &str = "no_client_hurts_another_with_default_limits";
+const SYSTEM: &[&str] = &[
+    "test",
+    "--workspace",
+    "--test",
+    "system",
+    "--locked",
+    "--",
+    "--include-ignored",
+    "--test-threads",
+    "1",
+    "--exact",
+];
 
 /// How cargo names the system tests in its list of failed targets, and the beginning of the lines in that list.
 const SYSTEM_TARGET: &str = "--test system`";
@@ -24,9 +51,19 @@ const SECOND_CHANCES_MAX: usize = 3;
 /// The end of a panic's message if a test waited in vain, see `within` in `tests/src/server.rs`.
 const OUT_OF_TIME: &str = " did not happen within ";
 
-/// Runs the tests. Returns what the last line of CI has to say: which tests were repeated, and how many were left out.
+/// Runs what `cargo test --workspace` runs.
 pub(crate) fn run() -> Result<String, Failure> {
-    let mut command = cargo_test(ALL)?;
+    run_tests(ALL)
+}
+
+/// Runs the slow tests, which `cargo test --workspace` leaves out.
+pub(crate) fn run_slow() -> Result<String, Failure> {
+    run_tests(SLOW)
+}
+
+/// Returns what the last line of CI has to say: which tests were repeated, and how many were left out.
+fn run_tests(arguments: &[&str]) -> Result<String, Failure> {
+    let mut command = cargo_test(arguments)?;
     println!("    {}", shown(&command));
     let not_run = |error| Failure(format!("cargo cannot be run: {error}"));
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(not_run)?;
@@ -56,6 +93,9 @@ fn cargo_test(arguments: &[&str]) -> Result<Command, Failure> {
     let mut command = cargo(arguments.iter().copied());
     // With this variable, a test fails if a program that it needs is missing.
     command.env("CI", "true");
+    // Tests with servers wait about half of their time, so one more than there are processors can run.
+    let processor_count = thread::available_parallelism().map_or(1, usize::from);
+    command.env("RUST_TEST_THREADS", (processor_count + 1).to_string());
     command.env("LIFTBRIDGE_BIN_DIR", build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?);
     Ok(command)
 }

@@ -28,6 +28,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     commands.extend(javascript(&new.of(Language::JavaScript), &tools.join("node"))?);
     commands.extend(go(&new.of(Language::Go)));
     commands.extend(for_files("shellcheck", &new.of(Language::Shell), |_| {}));
+    commands.extend(for_files("actionlint", &new.of(Language::Workflow), |_| {}));
     let mut findings = Vec::new();
     for mut command in commands {
         println!("    {}", shown(&command));

@@ -13,6 +13,7 @@ mod dist;
 mod install;
 mod layers;
 mod lint;
+mod other_systems;
 mod packages;
 mod released;
 mod sim;
@@ -34,10 +35,12 @@ struct Arguments {
 enum Command {
     /// Builds the programs and puts them where the shell finds them.
     Install(install::InstallArguments),
-    /// Everything a change has to pass: format, lints, layers, tests, docs, a burst of simulation, dependencies.
+    /// The quick tier of CI: format, lints, released interfaces and tests. `--full` adds real clients and simulations.
     Ci(ci::CiArguments),
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
+    /// Type-checks everything for macOS, and the client for Windows. Needs `rustup target add` for both.
+    OtherSystems,
     /// Packages the client and the commit log with the crates that they need, and builds the packages.
     Packages,
     /// Fails if a released API, `.proto` file, flag, setting, metric or route has changed incompatibly.
@@ -46,7 +49,8 @@ enum Command {
     Dist(dist::DistArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
     Tidy,
-    /// Runs linters and type checkers on new Python, Go, shell and JavaScript files. Needs their tools and shellcheck.
+    /// Runs linters and type checkers on new Python, Go, shell and JavaScript files. Needs their tools, shellcheck and
+    /// actionlint, which checks the workflows of GitHub.
     Lint,
     /// Measures the server, as ratios to baselines of the same run. Builds in release mode.
     Bench(bench::BenchArguments),
@@ -75,6 +79,7 @@ fn main() -> ExitCode {
         Command::Install(arguments) => install::run(arguments),
         Command::Ci(arguments) => ci::run(&arguments),
         Command::Layers => layers::run(),
+        Command::OtherSystems => other_systems::run(),
         Command::Packages => packages::run(),
         Command::Released(arguments) => released::run(arguments),
         Command::Dist(arguments) => dist::run(&arguments),

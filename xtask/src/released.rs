@@ -4,6 +4,10 @@ use std::process::Command;
 
 use crate::workspace::{Failure, build_programs, cargo, root, run as run_command};
 
+/// The released crates, and those whose types they export again.
+const DESCRIBED: [&str; 5] =
+    ["liftbridge-client", "liftbridge-commitlog", "liftbridge-types", "liftbridge-auth", "liftbridge-proto"];
+
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct ReleasedArguments {
     /// If nothing is broken, write the lists anew. That makes this version a release.
@@ -14,8 +18,8 @@ pub(crate) struct ReleasedArguments {
 /// Has rustdoc describe the crates, and runs the check.
 pub(crate) fn run(arguments: ReleasedArguments) -> Result<(), Failure> {
     let programs = build_programs(&["released", "liftbridged", "liftbridge"], false)?;
-    // With `--examples`, cargo selects the same features as for clippy, and does not check the libraries again.
-    let mut describe = cargo(["doc", "--quiet", "--workspace", "--no-deps", "--locked", "--lib", "--examples"]);
+    let mut describe = cargo(["doc", "--quiet", "--no-deps", "--locked", "--lib"]);
+    describe.args(DESCRIBED.iter().flat_map(|name| ["--package", name]));
     // The flag has no other effect than that cargo does not take the JSON for the usual pages, or the reverse.
     describe.env("RUSTDOC", root().join("tests/released/rustdoc-json.sh")).env("RUSTDOCFLAGS", "--cfg json");
     run_command(&mut describe)?;

@@ -46,7 +46,7 @@ impl Crates {
     }
 
     fn named(&self, name: &str) -> Result<&Crate, Failure> {
-        self.0.get(name).ok_or_else(|| format!("`{name}` is not documented: add it to `rustdoc-json.sh`").into())
+        self.0.get(name).ok_or_else(|| format!("`{name}` is not documented: add it to `xtask/src/released.rs`").into())
     }
 
     /// Adds the item that programs reach by `path`, and all items in it.

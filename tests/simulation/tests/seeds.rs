@@ -12,7 +12,7 @@ const STEPS: u64 = 400;
 /// as the same rolls of the dice mean the same accidents. For good, tests of the log alone cover these bugs.
 const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
 
-/// The same for whole clusters, which take longer.
+/// The same for whole clusters. They take minutes, so only the full tier of CI tries them.
 const CLUSTER_SEEDS: u64 = 20;
 const CLUSTER_STEPS: u64 = 300;
 
@@ -51,6 +51,7 @@ fn check_world(world: &str, first: u64, count: u64) -> Summary {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn no_seed_of_a_cluster_breaks_a_rule() {
     // On one thread, this test would outlast all others.
     let half = CLUSTER_SEEDS / 2;
@@ -105,6 +106,7 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn no_seed_of_a_federation_breaks_a_rule() {
     // Ten seeds in a row have all kinds of worlds.
     let sum = check_world("federation", 20, 10);
@@ -115,7 +117,8 @@ fn no_seed_of_a_federation_breaks_a_rule() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "other systems have another source of random bytes")]
+#[cfg(target_os = "linux")] // Other systems have another source of random bytes.
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_seed_is_one_run_of_whole_servers() {
     for world in ["cluster", "federation"] {
         assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));

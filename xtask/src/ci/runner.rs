@@ -8,8 +8,9 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
+use super::selection::Selection;
 use super::times::{self, Row};
-use crate::workspace::{Failure, PROGRAMS_BUILT, target_directory};
+use crate::workspace::{Failure, PROGRAMS_BUILT, root, target_directory};
 
 /// The variable with the file into which the process of a step writes its [`Passed`].
 const RESULT_FILE: &str = "XTASK_STEP_RESULT";
@@ -17,8 +18,23 @@ const RESULT_FILE: &str = "XTASK_STEP_RESULT";
 /// A check.
 pub(super) struct Step {
     pub(super) name: &'static str,
+    pub(super) tier: Tier,
+    /// What it needs besides compilers and interpreters, by the names that `.ci/install` knows.
+    pub(super) programs: &'static [&'static str],
     /// Returns what the last line of CI says of the step; empty = nothing.
-    check: fn() -> Result<String, Failure>,
+    check: Check,
+}
+
+type Check = fn() -> Result<String, Failure>;
+
+/// The first tier that has a step.
+#[derive(Clone, Copy)]
+pub(super) enum Tier {
+    Quick,
+    /// The quick tier has it too if a path with one of these prefixes has changed.
+    Full {
+        path_prefixes: &'static [&'static [&'static str]],
+    },
 }
 
 /// Steps that run one after the other.
@@ -37,8 +53,29 @@ struct Passed {
 }
 
 impl Step {
-    pub(super) const fn new(name: &'static str, check: fn() -> Result<String, Failure>) -> Self {
-        Self { name, check }
+    pub(super) const fn quick(name: &'static str, check: Check) -> Self {
+        Self { name, tier: Tier::Quick, programs: &[], check }
+    }
+
+    pub(super) const fn full(
+        name: &'static str,
+        path_prefixes: &'static [&'static [&'static str]],
+        check: Check,
+    ) -> Self {
+        Self { name, tier: Tier::Full { path_prefixes }, programs: &[], check }
+    }
+
+    pub(super) const fn needing(self, programs: &'static [&'static str]) -> Self {
+        Self { programs, ..self }
+    }
+
+    /// The beginnings of the paths whose change pulls it into the quick tier.
+    pub(super) fn path_prefixes(&self) -> impl Iterator<Item = &'static str> {
+        let groups = match self.tier {
+            Tier::Quick => &[],
+            Tier::Full { path_prefixes } => path_prefixes,
+        };
+        groups.iter().copied().flatten().copied()
     }
 
     /// Runs the step in this process.
@@ -67,6 +104,7 @@ struct Failed {
 /// One run of CI. After a step has failed, no other one begins.
 pub(super) struct Runner {
     started: Instant,
+    selection: Selection,
     /// The program that runs the step which its arguments `ci NAME` name.
     program: PathBuf,
     /// For the output and the result of each step.
@@ -75,21 +113,26 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    pub(super) fn new() -> Result<Self, Failure> {
-        let program = std::env::current_exe().map_err(|error| Failure(format!("cannot find xtask: {error}")))?;
-        Self::with(program, target_directory()?.join("ci"))
+    pub(super) fn new(selection: Selection) -> Result<Self, Failure> {
+        let folder = target_directory()?.join("ci");
+        let runner = Self::with(selection, folder.join("xtask"), folder)?;
+        // The build replaces this program while steps are started, so they run a copy.
+        let copied = std::env::current_exe().and_then(|own| fs::copy(own, &runner.program));
+        copied.map_err(|error| Failure(format!("cannot copy xtask to {}: {error}", runner.program.display())))?;
+        Ok(runner)
     }
 
-    fn with(program: PathBuf, folder: PathBuf) -> Result<Self, Failure> {
+    fn with(selection: Selection, program: PathBuf, folder: PathBuf) -> Result<Self, Failure> {
         fs::create_dir_all(&folder).map_err(|error| Failure(format!("{}: {error}", folder.display())))?;
-        Ok(Self { started: Instant::now(), program, folder, ended: Mutex::default() })
+        Ok(Self { started: Instant::now(), selection, program, folder, ended: Mutex::default() })
     }
 
-    /// Runs the lanes at the same time, and waits for all of them.
+    /// Runs the chosen steps of the lanes, all lanes at the same time, and waits for all of them.
     pub(super) fn side_by_side(&self, lanes: &[Lane], priority: Priority) {
         std::thread::scope(|scope| {
             for lane in lanes {
-                let steps = lane.iter().take_while(|_| self.ended().failures.is_empty());
+                let chosen = lane.iter().filter(|step| self.selection.has(step));
+                let steps = chosen.take_while(|_| self.ended().failures.is_empty());
                 scope.spawn(move || steps.for_each(|step| self.run(step.name, priority)));
             }
         });
@@ -146,6 +189,7 @@ impl Runner {
         let mut command = Command::new("nice");
         command.args(["-n", niceness]).arg(&self.program).args(["ci", name]);
         command.env(RESULT_FILE, &result).env(PROGRAMS_BUILT, "true");
+        command.env("RUSTC_WORKSPACE_WRAPPER", root().join("xtask/src/ci/compile-and-lint.sh"));
         command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
         let status = command.status().map_err(failed)?;
         if !status.success() {
@@ -176,17 +220,18 @@ mod tests {
         esac"#;
 
     const fn step(name: &'static str) -> Step {
-        Step::new(name, || Ok(String::new()))
+        Step::quick(name, || Ok(String::new()))
     }
 
     #[test]
     fn a_run_passes_only_if_each_step_says_so_and_stops_after_a_failure() {
-        const GOOD: Lane = &[step("good")];
+        // The quick tier leaves out the step that would fail.
+        const GOOD: Lane = &[step("good"), Step::full("bad", &[], || Ok(String::new()))];
         const BAD: Lane = &[step("bad"), step("good")];
         const SILENT: Lane = &[step("silent")];
         let folder = std::env::temp_dir().join(format!("xtask-runner-{}", std::process::id()));
         let program = folder.join("program");
-        let new = || Runner::with(program.clone(), folder.clone()).unwrap();
+        let new = || Runner::with(Selection::quick(None).unwrap(), program.clone(), folder.clone()).unwrap();
         let [good, bad, silent] = [new(), new(), new()];
         // A file that this process has open for writing could not be run while another test starts a program.
         let write = ["-c", r#"printf %s "$1" >"$0" && chmod +x "$0""#];

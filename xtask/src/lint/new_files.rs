@@ -21,6 +21,8 @@ pub(super) enum Language {
     Go,
     Shell,
     JavaScript,
+    /// A workflow of GitHub Actions.
+    Workflow,
 }
 
 /// All paths begin at the root of the workspace.
@@ -67,6 +69,9 @@ fn first_line(file: &Path) -> String {
 }
 
 fn language_of(file: &Path, first_line: &str) -> Option<Language> {
+    if file.starts_with(".github/workflows") {
+        return Some(Language::Workflow);
+    }
     let words = first_line.strip_prefix("#!").into_iter().flat_map(|line| line.split(['/', ' ']));
     file.extension().and_then(|extension| extension.to_str()).into_iter().chain(words).find_map(|word| match word {
         "py" | "python" | "python3" => Some(Language::Python),
@@ -94,6 +99,7 @@ mod tests {
         assert_eq!(language_of(Path::new("a/b.mjs"), ""), Some(Language::JavaScript));
         assert_eq!(language_of(Path::new(".ci/check"), "#!/usr/bin/env bash"), Some(Language::Shell));
         assert_eq!(language_of(Path::new("ops/postinst"), "#!/bin/sh -e"), Some(Language::Shell));
+        assert_eq!(language_of(Path::new(".github/workflows/ci.yml"), ""), Some(Language::Workflow));
         assert_eq!(language_of(Path::new("go.mod"), "module go"), None);
     }
 

@@ -75,6 +75,7 @@ async fn one_server_that_comes_back_first_with_older_files_undoes_nothing_that_t
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn one_server_that_never_comes_back_stops_nothing() {
     let (mut cluster, acked) = killed().await;
     cluster.members.remove(0);

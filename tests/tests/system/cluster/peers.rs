@@ -27,6 +27,7 @@ async fn a_server_with_another_secret_is_not_let_in_and_says_why() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn servers_that_have_all_moved_find_each_other_again() {
     let mut cluster = Cluster::start(3, &Options::default()).await;
     let replicated = wire::CreateStreamRequest { replication_factor: 3, ..stream("before") };

@@ -76,6 +76,7 @@ async fn what_needs_a_majority_is_refused_in_time_by_the_one_that_is_left() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn a_server_that_is_started_alone_answers_what_it_can_and_goes_on_when_others_come() {
     let (mut cluster, alone, acked) = left_alone().await;
     cluster.member(&alone).kill().await;

@@ -80,6 +80,7 @@ async fn a_reader_counts_as_a_subscription_for_each_partition_until_it_leaves() 
 
 /// Both take half a minute, so they share it.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn a_stalled_body_gets_a_408_and_idle_readers_get_their_position() {
     let site = Site::start(1).await;
     let stalled = stream::iter([io::Result::Ok("temp\n1\n")]).chain(stream::pending());

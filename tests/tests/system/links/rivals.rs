@@ -42,6 +42,7 @@ async fn the_warning_about_two_writers_ends_only_by_name_and_when_the_rival_is_a
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn a_mirror_does_not_rejoin_a_takeover_that_is_older_than_its_source() {
     let Rivals { eu, us: _us, asia } = rivals().await;
     asia.run("links switch orders").await;

@@ -34,6 +34,7 @@ async fn check(directory: &Path, nats: &str, settings: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn a_server_is_let_in_by_password_token_and_nkey_and_serves_without_nats_when_it_is_not() {
     let directory = TempDir::new().unwrap();
     let path = directory.path();

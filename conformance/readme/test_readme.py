@@ -1,4 +1,5 @@
-"""Runs the commands and programs of the README in their order, against one demo on its usual ports.
+"""Runs the commands and programs of the README in their order, against one demo on its usual ports. Then it runs
+the examples again, against the server that keeps its data.
 
 A `text` block must be the output of the block before it. Without `--full`, the programs under test stand in for those
 that `cargo demo` and `cargo setup` would build.
@@ -61,12 +62,39 @@ class Terminal:
         assert demo.returncode == 0
         assert not Path(re.search(r"runs in (.*)\.", printed)[1]).exists()
 
+    @contextmanager
+    def server(self, line, home):
+        """Runs a server until it gets Ctrl-C. It keeps its data below `home`."""
+        environment = self.environment | {"HOME": str(home), "XDG_STATE_HOME": ""}
+        with subprocess.Popen(line.split(), stdout=subprocess.PIPE, text=True, env=environment) as server:
+            try:
+                assert f"data={home}/.local/state/liftbridge" in server.stdout.readline()
+                yield
+            finally:
+                server.send_signal(signal.SIGINT)
+        assert server.returncode == 0
+
 
 class Reader:
     """Does what each block of the README says."""
 
     def __init__(self, terminal, folder, is_full, cleanup):
         self.terminal, self.folder, self.is_full, self.cleanup = terminal, folder, is_full, cleanup
+
+    def follow(self, blocks):
+        output = None
+        for language, code in blocks:
+            if language == "text":
+                assert output.splitlines() == code.splitlines()
+            else:
+                output = getattr(self, language)(code)
+                if language in ["rust", "go"]:
+                    assert output == "hello\n"
+        self.check_greetings()
+
+    def check_greetings(self):
+        for language in ["rust", "go", "python"]:
+            assert self.terminal.run(f"liftbridge-admin subscribe greetings-{language} --values") == "hello\n"
 
     def sh(self, code):
         lines = (line.split("  #")[0].strip() for line in code.splitlines())
@@ -109,17 +137,16 @@ def test_the_readme_works_from_top_to_bottom(request, tmp_path):
     readme = (terminal.directory / "README.md").read_text()
     blocks = re.findall(r"^```(\w*)\n(.*?)^```$", readme, re.MULTILINE | re.DOTALL)
     assert {language for language, _ in blocks} == {"sh", "rust", "go", "python", "text"}
+    *with_demo, (_, start_server) = blocks
     with ExitStack() as cleanup:
-        reader, output = Reader(terminal, tmp_path, is_full, cleanup), None
-        for language, code in blocks:
-            if language == "text":
-                assert output.splitlines() == code.splitlines()
-            else:
-                output = getattr(reader, language)(code)
-                if language in ["rust", "go"]:
-                    assert output == "hello\n"
-        for language in ["rust", "go", "python"]:
-            assert terminal.run(f"liftbridge-admin subscribe greetings-{language} --values") == "hello\n"
+        reader = Reader(terminal, tmp_path, is_full, cleanup)
+        reader.follow(with_demo)
+    examples = [(language, code) for language, code in with_demo if not code.startswith("cargo ")]
+    with terminal.server(start_server, tmp_path):
+        # The first example reads the demo's sample.
+        reader.follow(examples[1:])
+    with terminal.server(start_server, tmp_path):
+        reader.check_greetings()
 
 
 def test_cargo_install_gives_programs_that_run_the_demo_elsewhere(request, tmp_path):

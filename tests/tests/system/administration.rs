@@ -277,3 +277,16 @@ async fn activity_tail_shows_the_events_of_the_cluster() {
     server.stop().await;
     silent.stop().await;
 }
+
+#[tokio::test]
+async fn the_names_of_two_backups_must_differ_in_more_than_case() {
+    let directory = TempDir::new().unwrap();
+    let store = directory.path().join("store");
+    std::fs::create_dir(&store).unwrap();
+    let remote = format!("storage.tiered.remote: {{type: local, path: {}}}", store.display());
+    let server = Server::start_with(&directory.path().join("data"), &Options::default().with_config(remote)).await;
+    admin(&server, &["backup", "create", "nightly"]).await.succeeded();
+    let refused = admin(&server, &["backup", "create", "Nightly"]).await;
+    assert_eq!(refused.code, 1);
+    assert_says(&refused.stderr, &["the backup `nightly` exists"]);
+}

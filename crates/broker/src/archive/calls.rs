@@ -127,8 +127,9 @@ impl AdminCalls<'_> {
         }
         let folder = self.node.own_folder().await?;
         folder.check_open().await?;
-        if folder.pins().await?.iter().any(|pin| pin == name) {
-            return Err(ArchiveCallError::Refused(format!("the backup `{name}` exists: choose another name")));
+        // In a folder on macOS or on a Windows share, `Nightly` would replace `nightly`.
+        if let Some(taken) = folder.pins().await?.iter().find(|pin| pin.eq_ignore_ascii_case(name)) {
+            return Err(ArchiveCallError::Refused(format!("the backup `{taken}` exists: choose another name")));
         }
         let Checkpoint { catalogue, gap, .. } = self.node.complete_round(true).await?;
         if let Some(gap) = gap {

@@ -21,6 +21,7 @@ pub struct HttpConfig {
     /// How many connections there may be at the same time.
     pub connections_max: usize,
     /// Whether only local clients reach it although its address is not loopback, as behind a container's port.
+    /// The listener of the schema registry ignores this.
     pub counts_as_loopback: bool,
     /// The routes for publishing and reading; `None` = it serves only health and metrics.
     pub api: Option<HttpApiConfig>,
@@ -98,7 +99,7 @@ impl HttpListener {
     pub async fn bind_registry(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
         let listener = config.listen("schemas").await?;
         let bound = Self { address: listener.address(), backend: Arc::default() };
-        let is_on_loopback = config.counts_as_loopback || bound.address.ip().is_loopback();
+        let is_on_loopback = bound.address.ip().is_loopback();
         let backend = Arc::clone(&bound.backend);
         let api = config.api.unwrap_or_default();
         let api = Api::new(api, config.message_bytes_max, is_on_loopback, backend, lifetime.clone());

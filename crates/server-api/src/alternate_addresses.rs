@@ -20,6 +20,11 @@ impl AlternateAddresses {
         Self(Arc::new(addresses))
     }
 
+    /// Whether there are alternate addresses, but none for the server `id`.
+    pub fn leave_out(&self, id: &str) -> bool {
+        !self.0.is_empty() && !self.0.contains_key(id)
+    }
+
     /// Whether a client has connected to one of these addresses. All names of loopback count as the same host.
     pub(crate) fn contains(&self, dialed: &Authority) -> bool {
         let is_same_host = |host: &str| {

@@ -153,6 +153,9 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
         warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
     }
+    if config.alternate_addresses.leave_out(broker.id().as_str()) {
+        warn!(id = %broker.id(), "`alternate.addresses` has no entry with this server's id, so clients in the other network are told its usual address");
+    }
     privacy::hide_present_files(&config, &broker.cluster_id());
     let shown = Arc::clone(&process);
     broker.admin().report_settings(move || shown.settings());
@@ -304,13 +307,7 @@ async fn bind_grpc_and_http(
     }
     if let Some(address) = &config.schemas.listen {
         let api = Some(config.registry_api.clone());
-        let own = HttpConfig {
-            connections_max: shares.registry,
-            counts_as_loopback: false,
-            api,
-            console: None,
-            ..http_at(address)
-        };
+        let own = HttpConfig { connections_max: shares.registry, api, console: None, ..http_at(address) };
         registry = Some(HttpListener::bind_registry(own, server.lifetime()).await.map_err(StartError::RegistryBind)?);
     }
     Ok(ApiListeners { server, http, registry })

@@ -4,6 +4,7 @@ mod access;
 mod browsers;
 mod client;
 mod cluster;
+mod containers;
 mod description;
 mod events;
 mod idempotency;

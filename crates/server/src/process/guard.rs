@@ -77,6 +77,10 @@ impl Guard {
         if is_exposed && !has_certificates && !self.gate.heeds_credentials() {
             warn!("the console is not on loopback, so it needs a login: add a user with `liftbridge-admin users add`");
         }
+        let serves_clients = config.http_api.is_some() || config.console.is_some();
+        if config.http_counts_as_loopback && serves_clients && self.gate.mode() != AccessMode::Enforce {
+            info!("`http.loopback` is set: clients that reach the HTTP port need no login, even for changes");
+        }
         if self.gate.is_locked() {
             warn!(
                 "every client is refused, because there is no rule yet: add users and rules with `liftbridge-admin --local DIR`"

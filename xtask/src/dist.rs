@@ -72,6 +72,16 @@ pub(crate) fn run(arguments: &DistArguments) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Packs the programs in a folder for this machine. Returns the path of the archive.
+pub(crate) fn pack(programs: &Path, out: &Path) -> Result<PathBuf, Failure> {
+    run(&DistArguments { target: None, programs: Some(programs.to_owned()), out: Some(out.to_owned()) })?;
+    Ok(out.join(format!("{}.tar.gz", archive_stem(Target::choose(None)?))))
+}
+
+fn archive_stem(target: Target) -> String {
+    format!("liftbridge-{VERSION}-{}", target.platform())
+}
+
 /// Names all missing tools at once.
 fn check_tools(target: Target) -> Result<(), Failure> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -100,7 +110,7 @@ fn empty_output_folder(given: Option<&Path>) -> Result<PathBuf, Failure> {
 
 /// The archive has the layout of `/usr/local`.
 fn pack_archive(release: &Release, usr: &Path) -> Result<String, Failure> {
-    let top = format!("liftbridge-{VERSION}-{}", release.target.platform());
+    let top = archive_stem(release.target);
     let folder = release.work().join("archive");
     let documents = folder.join(&top).join("share/doc/liftbridge");
     copy_tree(usr, &folder.join(&top))?;

@@ -5,6 +5,9 @@ use std::process::Command;
 use super::runner::{Step, Tier};
 use crate::workspace::{Failure, output_of, root};
 
+/// Another compiler or library can break anything, so a change of these files pulls in every step.
+const FOUNDATIONS: [&str; 3] = ["Cargo.lock", "Cargo.toml", "rust-toolchain.toml"];
+
 pub(super) enum Selection {
     /// The steps of the quick tier, and those that one of these paths pulls in.
     Quick {
@@ -34,7 +37,9 @@ impl Selection {
     /// A changed path that pulls a step of the full tier into the quick one.
     pub(super) fn changed_path_of(&self, step: &Step) -> Option<&str> {
         let Self::Quick { changed_paths } = self else { return None };
-        let is_covered = |path: &&String| step.path_prefixes().any(|prefix| path.starts_with(prefix));
+        let Tier::Full { .. } = step.tier else { return None };
+        let is_covered =
+            |path: &&String| step.path_prefixes().chain(FOUNDATIONS).any(|prefix| path.starts_with(prefix));
         changed_paths.iter().find(is_covered).map(String::as_str)
     }
 }
@@ -56,6 +61,10 @@ mod tests {
         assert_eq!(pulled_in_by("docs/kafka.md"), [""; 0]);
         assert_eq!(pulled_in_by("conformance/kafka/test_groups.py"), ["conformance-kafka"]);
         assert_eq!(pulled_in_by("compose.cluster.yaml"), ["conformance-operations"]);
+        assert_eq!(
+            pulled_in_by("Cargo.lock").len(),
+            steps::all().filter(|step| matches!(step.tier, Tier::Full { .. })).count()
+        );
         for step in ["simulation", "slow-tests", "cluster-faults"] {
             assert!(pulled_in_by("crates/replication/src/lib.rs").contains(&step), "{step}");
         }

@@ -3,14 +3,15 @@
 //! Tests with real servers wait about half of their time. So everything that only computes runs beside them, at the
 //! lowest priority: the build of the Rust tests, the lints and the simulation.
 
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::runner::{Lane, Step};
 use crate::conformance::{http, kafka, operations, pytest, readme, security};
-use crate::workspace::{Failure, cargo, output_of, run as run_command, shown};
-use crate::{all_tests, cluster_test, conformance, layers, lint, other_systems, packages, released, sim, tidy};
+use crate::workspace::{Failure, build_programs, cargo, output_of, root, run as run_command, shown, target_directory};
+use crate::{all_tests, cluster_test, conformance, dist, layers, lint, other_systems, packages, released, sim, tidy};
 
-/// What decides whether an acknowledged message is kept.
+// A step names some of these groups. It joins the quick tier if a changed path begins with one of their prefixes.
 const STORAGE: &[&str] = &[
     "crates/types/",
     "crates/commitlog/",
@@ -20,20 +21,14 @@ const STORAGE: &[&str] = &[
     "crates/broker/",
     "crates/peer/",
 ];
-/// What keeps its state in internal streams, and what copies between clusters.
-const STATE: &[&str] =
+const STATE_MACHINES: &[&str] =
     &["crates/keeper/", "crates/groups/", "crates/transactions/", "crates/queues/", "crates/schemas/", "crates/links/"];
-/// What moves messages to an object store.
 const ARCHIVE: &[&str] = &["crates/tiered-storage/", "crates/object-stores/"];
-/// The simulation itself.
 const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/"];
-/// The slow system tests, and the listeners that they try.
-const SLOW_TESTS: &[&str] = &["tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];
-/// The cluster test, and the client that it uses.
+const SLOW_TESTS: &[&str] = &["tests/src/", "tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];
 const CLUSTER_TEST: &[&str] = &["tests/src/cluster_test", "tests/src/bin/cluster_test.rs", "crates/client/"];
-/// What starts the servers of the pytest suites.
+const ALL_LISTENERS: &[&str] = &["crates/server/", "crates/gate/"];
 const PYTEST: &[&str] = &["conformance/common/", "xtask/src/conformance"];
-/// Kafka's protocol, and the registry that its clients use.
 const KAFKA: &[&str] = &[
     "crates/kafka/",
     "crates/kafka-codec/",
@@ -43,9 +38,7 @@ const KAFKA: &[&str] = &[
     "crates/http/src/registry",
     "conformance/kafka/",
 ];
-/// The HTTP API.
 const HTTP: &[&str] = &["crates/http/", "crates/ingest-formats/", "crates/listener/", "conformance/http/"];
-/// Logins, rules and quotas.
 const SECURITY: &[&str] = &[
     "crates/auth/",
     "crates/access-wire/",
@@ -59,8 +52,8 @@ const SECURITY: &[&str] = &[
     "conformance/security/",
     "conformance/go/security/",
 ];
-/// What operators use.
 const OPERATIONS: &[&str] = &[
+    "crates/server-api/",
     "crates/server/",
     "crates/diagnostics/",
     "crates/trace/",
@@ -77,7 +70,6 @@ const OPERATIONS: &[&str] = &[
     "docs/docker.md",
     "conformance/operations/",
 ];
-/// What the Go clients of Liftbridge and NATS speak to.
 const GO_CLIENTS: &[&str] = &[
     "crates/server-api/",
     "crates/nats/",
@@ -86,10 +78,8 @@ const GO_CLIENTS: &[&str] = &[
     "conformance/go/",
     "tests/src/bin/go_conformance.rs",
 ];
-/// The README, and what it starts.
-const FIRST_STEPS: &[&str] =
+const README_COMMANDS: &[&str] =
     &["README.md", "bins/", "xtask/install/", "crates/client/examples/", "conformance/readme/"];
-/// The crates that other programs use, with all that they need.
 const LIBRARIES: &[&str] = &[
     "crates/client/",
     "crates/commitlog/",
@@ -98,17 +88,8 @@ const LIBRARIES: &[&str] = &[
     "crates/access-wire/",
     "crates/tls/",
     "proto/",
-    "Cargo.toml",
 ];
-/// The code that differs between operating systems, and new dependencies.
-const PLATFORMS: &[&str] = &[
-    "crates/commitlog/",
-    "crates/client/",
-    "crates/partition/src/platform",
-    "crates/server/",
-    "Cargo.lock",
-    "xtask/src/other_systems",
-];
+const PLATFORMS: &[&str] = &["bins/", "crates/partition/src/platform", "crates/server/", "xtask/src/other_systems"];
 
 /// Some seeds of one simulated world.
 struct Simulation {
@@ -143,10 +124,8 @@ pub(super) const PREPARATION: &[Lane] = &[
 
 /// The README's commands need cargo's lock, so they run before the background takes it.
 pub(super) const README: &[Lane] =
-    &[
-        &[Step::full("conformance-readme", &[FIRST_STEPS], || done(readme::run(&Default::default())))
-            .needing(&["kcat"])],
-    ];
+    &[&[Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default())))
+        .needing(&["kcat"])]];
 
 /// The steps that may be delayed. Those that need cargo's lock share a lane.
 pub(super) const BACKGROUND: &[Lane] = &[
@@ -160,8 +139,9 @@ pub(super) const BACKGROUND: &[Lane] = &[
     &[
         Step::quick("dependencies", dependencies).needing(&["cargo-deny"]),
         Step::quick("lint", || done(lint::run())).needing(&["actionlint", "shellcheck"]),
-        Step::full("simulation", &[STORAGE, STATE, ARCHIVE, SIMULATOR], || done(fresh_simulation())),
-        Step::full("other-systems", &[PLATFORMS], || done(other_systems::run())).needing(&["rust-targets"]),
+        Step::full("simulation", &[STORAGE, STATE_MACHINES, ARCHIVE, SIMULATOR], || done(fresh_simulation())),
+        Step::full("other-systems", &[PLATFORMS, LIBRARIES], || done(other_systems::run())).needing(&["rust-targets"]),
+        Step::full("dist", &[&["xtask/src/dist", "ops/"]], pack_and_try).needing(&["buildah", "helm"]),
     ],
 ];
 
@@ -184,18 +164,17 @@ pub(super) const STAGES: &[&[Lane]] = &[
             "systemd-analyze",
         ])],
         &[
-            Step::full("conformance-kafka", &[KAFKA, STATE, PYTEST], || done(kafka::run(&Default::default())))
-                .needing(&["kcat", "mvn", "postgresql"]),
+            Step::full("conformance-kafka", &[ALL_LISTENERS, KAFKA, STATE_MACHINES, PYTEST], || {
+                done(kafka::run(&Default::default()))
+            })
+            .needing(&["kcat", "mvn", "postgresql"]),
             Step::full("cluster-weather", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("weather", None))),
         ],
         &[
-            Step::full("conformance-http", &[HTTP, PYTEST], || done(http::run(&Default::default())))
+            Step::full("conformance-http", &[ALL_LISTENERS, HTTP, PYTEST], || done(http::run(&Default::default())))
                 .needing(&["chromium"]),
-            Step::full("conformance-security", &[SECURITY, PYTEST], || done(security::run_in_ci())).needing(&[
-                "kcat",
-                "postgresql",
-                "slapd",
-            ]),
+            Step::full("conformance-security", &[ALL_LISTENERS, SECURITY, PYTEST], || done(security::run_in_ci()))
+                .needing(&["kcat", "postgresql", "slapd"]),
         ],
     ],
     &[&[
@@ -206,10 +185,11 @@ pub(super) const STAGES: &[&[Lane]] = &[
         }),
         // Cargo waits here if `build-tests` has not ended yet.
         Step::quick("tests", all_tests::run).needing(&["nats-server"]),
-        Step::full("slow-tests", &[STORAGE, STATE, ARCHIVE, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
+        Step::full("slow-tests", &[STORAGE, STATE_MACHINES, ARCHIVE, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
             .needing(&["nats-server"]),
         // It accepts no refusal, and a server that waits too long for a processor or the disk loses its lease.
-        Step::full("conformance-go", &[GO_CLIENTS], || done(conformance::run())).needing(&["nats-server"]),
+        Step::full("conformance-go", &[ALL_LISTENERS, GO_CLIENTS], || done(conformance::run()))
+            .needing(&["nats-server"]),
     ]],
 ];
 
@@ -236,6 +216,15 @@ fn docs() -> Result<String, Failure> {
     command.args(["--lib", "--examples", "--bin", "liftbridged", "--bin", "liftbridge", "--bin", "xtask"]);
     println!("    {}", shown(&command));
     done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
+}
+
+/// Packs the programs that are built already, because an optimised build would take longer than the rest of CI.
+fn pack_and_try() -> Result<String, Failure> {
+    let out = target_directory()?.join("ci/dist");
+    // The folder of an earlier run may or may not be there.
+    let _ = std::fs::remove_dir_all(&out);
+    let archive = dist::pack(&build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?, &out)?;
+    done(run_command(Command::new(root().join(".ci/try-archive")).arg(archive)))
 }
 
 /// Its warnings fill pages, so they are shown only if it fails.
@@ -283,7 +272,6 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::workspace::root;
 
     /// A step's process finds it by its name. Of two steps with one name, the second would never run.
     #[test]

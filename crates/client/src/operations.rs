@@ -17,7 +17,7 @@ pub use producer_names::{ProducerNameInfo, ProducerNames};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UpgradeState {
-    /// The cluster uses the newest feature level that any server understands.
+    /// The cluster uses the newest feature level that any server understands, and all that answer run one release.
     Finalized,
     /// Some servers still run an older release.
     Mixed,

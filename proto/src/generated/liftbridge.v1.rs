@@ -6441,7 +6441,7 @@ pub struct ReleaseProducerNamesResponse {
 #[repr(i32)]
 pub enum UpgradeState {
     Unspecified = 0,
-    /// The cluster uses the newest level that any of its servers understands.
+    /// The cluster uses the newest level that any of its servers understands, and all that answer run one release.
     Finalized = 1,
     /// Some servers still run an older release.
     Mixed = 2,

@@ -60,7 +60,7 @@ classes!(OperationError {
 /// How far an upgrade has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeState {
-    /// The cluster uses the newest level that any server understands.
+    /// The cluster uses the newest level that any server understands, and all that answer run one release.
     Finalized,
     /// Some servers still run an older release.
     Mixed,
@@ -130,11 +130,18 @@ impl DescribedServers {
     /// How far the upgrade has come. Finalizing goes by the same answer.
     pub fn state(&self) -> UpgradeState {
         match self.obstacle() {
+            // Two releases can have the same feature level.
+            _ if self.is_final() && self.has_several_releases() => UpgradeState::Mixed,
             _ if self.is_final() => UpgradeState::Finalized,
             Some(server) if server.silence.is_some() => UpgradeState::Blocked,
             Some(_) => UpgradeState::Mixed,
             None => UpgradeState::Ready,
         }
+    }
+
+    fn has_several_releases(&self) -> bool {
+        let mut releases = self.servers.iter().filter_map(|server| server.release.as_ref());
+        releases.next().is_some_and(|first| releases.any(|other| other != first))
     }
 
     fn is_final(&self) -> bool {
@@ -206,8 +213,12 @@ impl AdminCalls<'_> {
 mod tests {
     use super::*;
 
-    /// The state at level 2 with these servers: the level that each understands, and whether it answers.
     fn state(servers: &[(u32, bool)]) -> UpgradeState {
+        described(servers).state()
+    }
+
+    /// A cluster at level 2 with these servers: the level that each understands, and whether it answers.
+    fn described(servers: &[(u32, bool)]) -> DescribedServers {
         let server = |&(feature_level_max, answers): &(u32, bool)| DescribedServer {
             id: BrokerId::new("a").unwrap(),
             incarnation: BrokerIncarnation::default(),
@@ -219,7 +230,17 @@ mod tests {
             led_count: 0,
             moving_count: 0,
         };
-        DescribedServers { feature_level: 2, servers: servers.iter().map(server).collect() }.state()
+        DescribedServers { feature_level: 2, servers: servers.iter().map(server).collect() }
+    }
+
+    #[test]
+    fn an_upgrade_within_one_level_is_under_way_while_the_releases_differ() {
+        let mut cluster = described(&[(2, true), (2, true), (2, false)]);
+        cluster.servers[0].release = Some("0.1.3".to_owned());
+        for (release, state) in [("0.1.0", UpgradeState::Mixed), ("0.1.3", UpgradeState::Finalized)] {
+            cluster.servers[1].release = Some(release.to_owned());
+            assert_eq!(cluster.state(), state);
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) enum UpgradeCommand {
     /// Exit codes:
     ///   0 the upgrade is final
     ///   1 it is under way, or ready to be finalized
-    ///   2 a server does not answer
+    ///   2 it cannot be finalized, because a server does not answer
     #[command(verbatim_doc_comment)]
     Status,
     /// Use the formats of the new release. The release before cannot be installed again after that.

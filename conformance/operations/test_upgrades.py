@@ -184,6 +184,40 @@ def installation(old, new, new_cluster):
     return Installation(new_cluster(), old, new)
 
 
+@pytest.fixture
+def new_level(new_server):
+    """The newest feature level of this release."""
+    server = new_server("alone")
+    server.start()
+    newest = level(server)
+    server.stop()
+    return newest
+
+
+@pytest.fixture
+def with_lower_level(installation, new_level):
+    if installation.old_level == new_level:
+        pytest.skip("needs an older release with a lower feature level")
+
+
+def test_servers_roll_forward_and_back_between_two_releases_of_one_level(installation, new_level, old, new):
+    if installation.old_level != new_level:
+        pytest.skip("needs an older release with the same feature level")
+    a, b, c = installation.cluster
+
+    installation.roll(new, a)
+    wait_for_status(a, 1, "under way")
+    installation.roll(new, b, c)
+    wait_for_status(a, 0, "finalized")
+    installation.use_features(a)
+
+    installation.crash(c, old)
+    wait_for_status(a, 1, "under way")
+    installation.roll(old, b, a)
+    installation.use_features(a)
+
+
+@pytest.mark.usefixtures("with_lower_level")
 def test_servers_roll_forward_back_and_forward_again_and_after_finalizing_the_old_one_refuses(installation, old, new):
     cluster = installation.cluster
     a, b, c = cluster
@@ -245,6 +279,7 @@ def test_a_cluster_of_both_releases_works_under_either_controller(installation, 
     assert [level(server) for server in (a, b, c)] == [installation.old_level] * 3
 
 
+@pytest.mark.usefixtures("with_lower_level")
 def test_without_the_setting_the_level_rises_when_the_last_server_is_new(installation, new):
     cluster = installation.cluster
     with installation.load(new) as load:

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use liftbridge_broker::RELEASE;
 use liftbridge_broker::ShownSetting;
 use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
-use liftbridge_version::{RELEASE, REVISION};
+use liftbridge_version::REVISION;
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};

@@ -23,7 +23,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig};
+use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, RELEASE};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_diagnostics::{Diagnostics as _, Inspector, MetricsPage, RecorderInstalled};
 use liftbridge_gate::Gate;
@@ -32,7 +32,7 @@ use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
 use liftbridge_types::{BrokerId, HostPort};
-use liftbridge_version::{RELEASE, REVISION};
+use liftbridge_version::REVISION;
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use tokio::runtime::{Builder, Runtime};

@@ -3,9 +3,6 @@
 //! This crate is compiled again after each commit, and so is every crate that uses it. So only the programs and
 //! `liftbridge-server` use it, and they pass the values down.
 
-/// The number of the release, such as `0.1.3`.
-pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
-
 /// The variable `SOURCE_REVISION` of the build, or else the first eight digits of the commit. It is `None` if the
 /// build had neither that variable nor Git.
 pub const REVISION: Option<&str> = option_env!("BUILT_REVISION");

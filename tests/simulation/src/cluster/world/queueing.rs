@@ -139,7 +139,10 @@ impl World {
     pub(super) fn drain_queue(&mut self) -> Result<(), String> {
         let began = self.now;
         self.queueing.calm = Some(Calm { since: began + FREEZE_MAX, leaderships: self.rules.leaders.count() });
-        while self.now < began + FREEZE_MAX + LAST_PUBLISHING || !self.queueing.is_empty {
+        let mut is_drained = false;
+        while !is_drained {
+            // An earlier description may lack the last messages.
+            self.queueing.is_empty &= self.now >= began + FREEZE_MAX + LAST_PUBLISHING;
             if self.has_given_up_queue() {
                 return Ok(());
             }
@@ -161,6 +164,7 @@ impl World {
             // The stream may have been refused, or deleted before the queue was made.
             let has_stream = self.furthest_state().is_none_or(|state| state.streams().get(OUTPUT).is_some());
             self.queueing.is_empty |= !self.has_queue() && !has_stream;
+            is_drained = self.queueing.is_empty && self.now >= began + FREEZE_MAX + LAST_PUBLISHING;
         }
         if self.has_queue() {
             self.count("queues drained");

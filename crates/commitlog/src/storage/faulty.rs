@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::storage::faulty::content::Content;
+use crate::storage::faulty::content::{Content, SECTOR_BYTES};
 use crate::storage::faulty::faults::Faults;
 use crate::storage::faulty::names::{Inode, Names};
 use crate::storage::faulty::random::Random;
@@ -184,8 +184,13 @@ impl Medium {
     }
 
     fn append(&mut self, inode: &Inode, position: usize, bytes: &[u8], fault: io::Result<()>) -> io::Result<()> {
-        let part = if fault.is_ok() { bytes.len() } else { self.random.up_to(bytes.len()) };
+        let mut part = if fault.is_ok() { bytes.len() } else { self.random.up_to(bytes.len()) };
         let mut content = inode.content.lock();
+        let reached = position.saturating_add(part);
+        if part < bytes.len() && reached < content.bytes().len() {
+            // A write that fails over existing bytes tears no sector either.
+            part = (reached - reached % SECTOR_BYTES).saturating_sub(position);
+        }
         let growth = position.saturating_add(part).saturating_sub(content.bytes().len());
         let granted = usize::try_from(self.faults.take_room(growth as u64)).unwrap_or(growth);
         let missing = growth.saturating_sub(granted);

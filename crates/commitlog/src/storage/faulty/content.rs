@@ -7,7 +7,7 @@ use crate::storage::faulty::random::Random;
 use crate::storage::memory::write_at;
 
 /// The medium writes each unit of this size completely or not at all, even if the power fails.
-const SECTOR_BYTES: usize = 512;
+pub(super) const SECTOR_BYTES: usize = 512;
 /// The size that an operating system most often writes at once.
 const PAGE_BYTES: usize = 4096;
 

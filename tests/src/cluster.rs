@@ -1,8 +1,10 @@
 //! Several real servers that form a cluster. They find each other through the first one, and keep their addresses
 //! when they restart.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -11,6 +13,23 @@ use tokio::task::JoinSet;
 use crate::api::{Client, connect, metadata, wire};
 use crate::damage;
 use crate::server::{Options, Refusal, Server, command, next_check, within};
+
+/// Ports that the system gives to no socket by itself.
+const LASTING_PORTS: Range<u32> = 20_000..32_000;
+
+/// A free address that no other test takes while its server restarts.
+fn lasting_address() -> SocketAddr {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    // Test programs that run side by side begin at different ports.
+    let first = std::process::id().wrapping_mul(997);
+    let try_next = |_| {
+        let number = first.wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed));
+        let port = u16::try_from(LASTING_PORTS.start + number % (LASTING_PORTS.end - LASTING_PORTS.start)).ok()?;
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        TcpListener::bind(address).is_ok().then_some(address)
+    };
+    LASTING_PORTS.into_iter().find_map(try_next).expect("a free port")
+}
 
 /// One server of a cluster, running or stopped.
 #[derive(Debug)]
@@ -169,10 +188,9 @@ impl Member {
             None => options.with_argument("--raft-bootstrap-seed"),
         };
         let data = directory.join(&id);
-        let any = options.clone().with_argument("--cluster-listen").with_argument("127.0.0.1:0");
-        let server = Server::start_with(&data, &any).await;
-        let peer = server.peer.expect("a member listens to others");
+        let peer = lasting_address();
         let options = options.with_argument("--cluster-listen").with_argument(peer.to_string());
+        let server = Server::start_with(&data, &options).await;
         Self { id, data, options, server: Some(server), peer }
     }
 

@@ -58,7 +58,12 @@ impl PartitionHost {
         if spec.paused {
             show_paused(&partition.context, &core.metadata);
         } else {
-            Turn::new(&partition, &mut core).open_if_closed();
+            let mut turn = Turn::new(&partition, &mut core);
+            turn.open_if_closed();
+            // Recovery may have synced records that no note calls synced yet.
+            if let Some(mut log) = turn.maintenance() {
+                log.plan_note();
+            }
         }
         drop(core);
         partition

@@ -1,12 +1,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_commitlog::{MemoryVolume, SyncPolicy};
-use liftbridge_types::{AckPolicy, Offset, StreamSettings};
+use liftbridge_commitlog::{BatchBuilder, CommitLog, LogOptions, MemoryVolume, SyncPolicy, Volume};
+use liftbridge_types::{AckPolicy, LeaderEpoch, Offset, StreamSettings, Timestamp};
 
 use crate::replica::MetadataChange;
 use crate::requests::{StartPosition, StopPosition};
-use crate::testing::{Answer, GatedVolume, Node, PartitionTesting};
+use crate::testing::{Answer, GatedVolume, Node, PartitionTesting, spec};
 
 #[tokio::test]
 async fn thousands_of_idle_partitions_hold_no_file() {
@@ -65,6 +65,24 @@ async fn under_an_interval_what_is_written_is_committed_and_synced_later() {
     node.advance(interval);
     partition.settle().await;
     assert_eq!(volume.log_syncs(), before + 1, "nothing was written since");
+}
+
+#[tokio::test]
+async fn records_that_only_recovery_has_synced_are_noted_as_synced_without_another_request() {
+    let volume = Arc::new(MemoryVolume::new());
+    let storage = volume.directory(&spec(0).directory);
+    let (mut log, _) = CommitLog::open(Arc::clone(&storage), LogOptions::default()).unwrap();
+    let mut batch = BatchBuilder::new();
+    batch.push(None, b"written, and killed before the sync", &[]).unwrap();
+    log.append(&mut batch, LeaderEpoch::new(1), Timestamp::from_nanos(1)).unwrap();
+    drop(log);
+
+    let node = Node::new(volume, |_| {});
+    let partition = node.open(0);
+    node.advance(Duration::from_secs(1));
+    partition.settle().await;
+    let files = storage.list().unwrap();
+    assert!(files.iter().any(|file| file.name == "committed-end"), "a later cut would go unnoticed: {files:?}");
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@
 //! 32  log start           8
 //! 40  high watermark      8
 //! 48  newest time         8   i64, nanoseconds; i64::MIN when there never was a record
-//! 56  flags               8   bit 0: the log has had a transaction
+//! 56  flags               8   bit 0: the log has had a transaction; bit 1: it has the file `producers`
 //! ```
 
 use liftbridge_types::{Offset, Timestamp};
@@ -27,6 +27,8 @@ use crate::storage::Storage;
 
 const MAGIC: [u8; 4] = *b"LBK\x01";
 const BYTES: usize = 64;
+const HAS_TRANSACTIONS: u64 = 1;
+const HAS_PRODUCERS: u64 = 1 << 1;
 
 /// The newest point up to which a log needs no scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,10 +47,13 @@ pub(crate) struct Checkpoint {
     pub(crate) newest_time: Option<Timestamp>,
     /// Whether the log needs the file `transactions`. So its loss is noticed.
     pub(crate) has_transactions: bool,
+    /// The same for the file `producers`.
+    pub(crate) has_producers: bool,
 }
 
 impl Checkpoint {
     fn encode(&self) -> [u8; BYTES] {
+        let flag = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
         let words = [
             self.segment.get(),
             self.file_position,
@@ -56,7 +61,7 @@ impl Checkpoint {
             self.log_start.get(),
             self.high_watermark.get(),
             self.newest_time.unwrap_or(Timestamp::MIN).as_nanos().cast_unsigned(),
-            self.has_transactions.into(),
+            flag(self.has_transactions, HAS_TRANSACTIONS) | flag(self.has_producers, HAS_PRODUCERS),
         ];
         let mut bytes = [0; BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
@@ -77,6 +82,7 @@ impl Checkpoint {
         if bytes.len() != BYTES || magic != MAGIC || crc32c(body) != crc {
             return None;
         }
+        let flags = u64::from_le_bytes(*bytes.last_chunk()?);
         let mut word = || cursor.u64().ok();
         let checkpoint = Self {
             segment: Offset::new(word()?),
@@ -85,7 +91,8 @@ impl Checkpoint {
             log_start: Offset::new(word()?),
             high_watermark: Offset::new(word()?),
             newest_time: Some(Timestamp::from_nanos(word()?.cast_signed())).filter(|t| *t != Timestamp::MIN),
-            has_transactions: word()? & 1 == 1,
+            has_transactions: flags & HAS_TRANSACTIONS != 0,
+            has_producers: flags & HAS_PRODUCERS != 0,
         };
         Some(checkpoint)
     }
@@ -115,6 +122,7 @@ mod tests {
             high_watermark: Offset::new(163),
             newest_time: Some(Timestamp::from_nanos(-5)),
             has_transactions: false,
+            has_producers: false,
         }
     }
 
@@ -147,5 +155,14 @@ mod tests {
             expected.extend(word.to_le_bytes());
         }
         assert_eq!(sample().encode().as_slice(), expected);
+    }
+
+    #[test]
+    fn the_flags_are_pinned() {
+        for (has_transactions, has_producers, flags) in [(true, false, 1u64), (false, true, 2), (true, true, 3)] {
+            let checkpoint = Checkpoint { has_transactions, has_producers, ..sample() };
+            assert_eq!(checkpoint.encode()[56..], flags.to_le_bytes());
+            assert_eq!(Checkpoint::decode(&checkpoint.encode()), Some(checkpoint));
+        }
     }
 }

@@ -139,6 +139,8 @@ pub struct CommitLog {
     /// Whether the offsets that were set aside count as damaged, because another log may still have their records.
     misses_set_aside: bool,
     transactions: Stored,
+    /// Whether the log has the file `producers`, or should have it.
+    has_producers: bool,
     /// Keeps other users from opening the log. It is released last.
     lock: Option<LogLock>,
 }
@@ -228,6 +230,7 @@ impl CommitLog {
             set_aside: recovered.set_aside,
             misses_set_aside: false,
             transactions: Stored::Nothing,
+            has_producers: recovered.has_producers,
             lock,
         };
         log.set_aside.trim(log.log_start());

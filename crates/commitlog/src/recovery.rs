@@ -93,6 +93,8 @@ pub(crate) struct Recovered {
     pub(crate) has_committed_notes: bool,
     /// Whether the log has the file `transactions`.
     pub(crate) has_transactions: bool,
+    /// Whether the log has the file `producers`, or should have it.
+    pub(crate) has_producers: bool,
     /// Offsets that were noted as unreadable. Some may be readable again.
     pub(crate) noted_damage: Damage,
     /// Offsets of damaged records that were set aside here.
@@ -129,6 +131,8 @@ pub(crate) fn recover(
         noted_damage: Damage::default(),
         set_aside: Damage::default(),
         has_transactions: false,
+        has_producers_file: false,
+        producers_end: Offset::ZERO,
     };
     let files = recovery.take_inventory()?;
     let checkpoint = recovery.load_checkpoint(files.is_empty())?;
@@ -166,9 +170,21 @@ struct Recovery<'a> {
     noted_damage: Damage,
     set_aside: Damage,
     has_transactions: bool,
+    has_producers_file: bool,
+    /// The end of the newest scanned batch with a stamp or a message id.
+    producers_end: Offset,
 }
 
 impl Recovery<'_> {
+    /// Whether the log has the file `producers`, or has lost it. The checkpoint knows that for the batches before it:
+    /// the file is removed when their producers have expired.
+    fn has_producers(&self, checkpoint: Option<&Checkpoint>) -> bool {
+        let checkpointed_end = checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.recovery_offset);
+        self.has_producers_file
+            || checkpoint.is_some_and(|checkpoint| checkpoint.has_producers)
+            || self.producers_end > checkpointed_end
+    }
+
     /// The end of the records that are known to have been on stable storage.
     fn durable_once(&self, checkpoint: Option<&Checkpoint>) -> Offset {
         self.evidence.durable_end.max(checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.recovery_offset))
@@ -308,6 +324,7 @@ impl Recovery<'_> {
     fn note_walked(&mut self, walked: &Walked) {
         self.high_watermark = self.high_watermark.max(walked.high_watermark.unwrap_or_default());
         self.has_transactions |= walked.has_transactions;
+        self.producers_end = self.producers_end.max(walked.producers_end);
         for (epoch, start) in &walked.epochs {
             self.epochs.note(*epoch, *start);
         }
@@ -420,6 +437,7 @@ impl Recovery<'_> {
             noted_synced_end: synced_note_end.max(checkpointed).min(log_end),
             has_committed_notes: self.evidence.notes.is_some(),
             has_transactions: self.has_transactions || checkpoint.is_some_and(|it| it.has_transactions),
+            has_producers: self.has_producers(checkpoint.as_ref()),
             segments,
             epochs: self.epochs,
             noted_damage: self.noted_damage,

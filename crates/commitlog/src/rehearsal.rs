@@ -126,6 +126,10 @@ impl Rehearsal {
         unlocked
     }
 
+    pub(crate) fn expects_producers(&self) -> bool {
+        self.recovered.has_producers
+    }
+
     /// The log as readers would find it. Batches without an available key count as damaged.
     pub fn view(&self) -> LogView {
         let Recovered { segments, log_start, log_end, .. } = &self.recovered;

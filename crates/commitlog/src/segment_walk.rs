@@ -90,6 +90,8 @@ pub(crate) struct Walked {
     pub(crate) high_watermark: Option<Offset>,
     /// Whether a scanned batch has to do with a transaction.
     pub(crate) has_transactions: bool,
+    /// The end of the newest batch that the file `producers` is for, or zero.
+    pub(crate) producers_end: Offset,
     /// The file position of a torn tail that must be cut off.
     pub(crate) cut: Option<u64>,
     /// The version of a batch with a newer format, if one was found.
@@ -181,6 +183,7 @@ impl Walked {
             epochs: Vec::new(),
             high_watermark: None,
             has_transactions: false,
+            producers_end: Offset::ZERO,
             cut: None,
             newer_version: None,
         }
@@ -206,6 +209,9 @@ impl Walked {
         }
         self.high_watermark = self.high_watermark.max(header.high_watermark);
         self.has_transactions |= batch.role() != BatchRole::Plain;
+        if header.has_stamp_or_ids(batch.role()) {
+            self.producers_end = header.end_offset();
+        }
         self.extent.log_bytes = file_position + u64::from(header.bytes);
         self.extent.end = header.end_offset();
         self.extent.record_count += u64::from(header.record_count);

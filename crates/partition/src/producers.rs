@@ -10,7 +10,7 @@ mod owners;
 mod report;
 
 pub use agreed::AgreedProducers;
-pub(crate) use batch_facts::{hashed_ids, is_remembered, stored_batch, stored_stamp};
+pub(crate) use batch_facts::{hashed_ids, stored_batch, stored_stamp};
 pub(crate) use memory::{HeldProducers, ProducerCensus, ProducerMemory};
 pub use memory::{ProducerLimits, ProducerMemoryUse};
 pub use report::{ProducersQuery, ProducersReport};

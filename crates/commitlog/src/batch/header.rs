@@ -225,7 +225,7 @@ pub struct BatchHeader {
 
 impl BatchHeader {
     /// The header of an empty batch of one offset that is in no log yet.
-    pub(super) fn unplaced() -> Self {
+    pub(crate) fn unplaced() -> Self {
         Self {
             base_offset: Offset::ZERO,
             leader_epoch: LeaderEpoch::default(),
@@ -242,6 +242,12 @@ impl BatchHeader {
             has_message_ids: false,
             is_kafka: false,
         }
+    }
+
+    /// Whether a batch with this header and role has a producer's stamp or message ids, by which a repetition of it is
+    /// recognised. A marker names a producer too, but is never repeated by it.
+    pub fn has_stamp_or_ids(&self, role: BatchRole) -> bool {
+        self.producer.is_some() && !role.is_marker() || self.has_message_ids
     }
 
     /// Decodes the leader's part of the batch at the start of `bytes`. The first [`LEADER_PART_BYTES`] bytes are

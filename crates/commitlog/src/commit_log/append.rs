@@ -290,8 +290,9 @@ impl CommitLog {
     pub(super) fn roll(&mut self) -> Result<(), AppendError> {
         self.sync_and_trim()?;
         self.store_epochs()?;
-        if self.has_transactions() {
-            // Recovery does not scan a sealed segment, so only the checkpoint can tell it of the transactions there.
+        if self.has_transactions() || self.has_producers {
+            // Recovery does not scan a sealed segment, so only the checkpoint can tell it of the transactions and
+            // producers there.
             self.write_checkpoint(self.log_start(), self.high_watermark.min(self.log_end()))?;
         }
         if let Some(newest) = self.shared.segments().last() {

@@ -219,6 +219,7 @@ impl CommitLog {
             high_watermark,
             newest_time: self.newest_time,
             has_transactions: self.has_transactions(),
+            has_producers: self.has_producers,
         };
         checkpoint.write(self.storage())?;
         self.restore_claims();

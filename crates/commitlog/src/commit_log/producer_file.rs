@@ -10,6 +10,8 @@
 //! ```
 //!
 //! A new log may have an empty file. Its user then reads all batches, so the file counts only while none is removed.
+//!
+//! A log without producers has no such file. The checkpoint says whether there is one, so its loss is noticed.
 
 use std::io;
 
@@ -30,6 +32,12 @@ const HEAD_BYTES: usize = 20;
 const BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 impl CommitLog {
+    /// Whether the log should have a stored state of producers. If [`CommitLog::producers_end`] finds none then, the
+    /// file is lost.
+    pub fn expects_producers(&self) -> bool {
+        self.has_producers
+    }
+
     /// The offset before which the stored state of producers holds. `None` if the log has no such file, and 0 if the
     /// beginning of the file is damaged. Reads only that beginning.
     ///
@@ -67,7 +75,10 @@ impl CommitLog {
         }
         self.names_durable = false;
         match self.storage().create(PRODUCERS) {
-            Ok(_) => Ok(true),
+            Ok(_) => {
+                self.note_producers(true);
+                Ok(true)
+            }
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
             Err(error) => Err(LogError::new("create", PRODUCERS, error).into()),
         }
@@ -81,25 +92,40 @@ impl CommitLog {
     pub fn write_producers(&mut self, end: Offset, state: &[u8]) -> Result<(), AppendError> {
         self.check_usable()?;
         small_file::replace_by_parts(self.storage(), PRODUCERS, &[&encode_head(end, crc32c(state)), state])?;
+        self.note_producers(true);
         self.sync_directory()
     }
 
-    /// Durably removes the stored state of producers.
+    /// Durably removes the stored state of producers. Writes a checkpoint first, or the file would seem to be lost.
     ///
     /// # Errors
     /// As [`CommitLog::write_producers`].
     pub fn remove_producers(&mut self) -> Result<(), AppendError> {
         self.check_usable()?;
-        small_file::remove(self.storage(), PRODUCERS)?;
+        let had_producers = self.has_producers;
+        self.note_producers(false);
+        let removed = self.checkpoint(self.high_watermark).and_then(|()| {
+            self.sync_directory()?;
+            Ok(small_file::remove(self.storage(), PRODUCERS)?)
+        });
+        removed.inspect_err(|_| self.note_producers(had_producers))?;
         self.sync_directory()
+    }
+
+    fn note_producers(&mut self, has_producers: bool) {
+        if self.has_producers != has_producers {
+            self.has_producers = has_producers;
+            self.checkpointed = None;
+        }
     }
 }
 
 impl Rehearsal {
-    /// Whether the log has a file `producers` that cannot be read or has a wrong checksum.
+    /// Whether the log's file `producers` is lost, cannot be read or has a wrong checksum.
     pub fn has_damaged_producers(&self) -> bool {
         match small_file::read(self.storage(), PRODUCERS, BYTES_MAX) {
-            Ok(content) => content.is_some_and(|content| decode(content, self.offsets().start).is_none()),
+            Ok(Some(content)) => decode(content, self.offsets().start).is_none(),
+            Ok(None) => self.expects_producers(),
             Err(_) => true,
         }
     }
@@ -132,6 +158,8 @@ fn decode(mut content: Vec<u8>, log_start: Offset) -> Option<(Offset, Vec<u8>)> 
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::testing::append;
     use crate::{FaultyVolume, LogOptions, MemoryVolume, Volume};
@@ -146,6 +174,21 @@ mod tests {
         assert_eq!(open().read_producers().unwrap(), Some((Offset::new(7), b"state".to_vec())));
         open().remove_producers().unwrap();
         assert_eq!(open().read_producers().unwrap(), None);
+    }
+
+    #[test]
+    fn a_lost_file_is_told_from_a_removed_one() {
+        let storage = MemoryVolume::new().directory("log");
+        let open = || CommitLog::open(Arc::clone(&storage), LogOptions::default()).unwrap().0;
+        let mut log = open();
+        append(&mut log, 1);
+        log.checkpoint(Offset::new(1)).unwrap();
+        log.write_producers(Offset::new(1), b"state").unwrap();
+        log.close().unwrap();
+        storage.remove(PRODUCERS).unwrap();
+        assert!(open().expects_producers());
+        open().remove_producers().unwrap();
+        assert!(!open().expects_producers());
     }
 
     #[test]

@@ -201,6 +201,7 @@ impl CommitLog {
                 high_watermark: self.high_watermark.min(self.log_end()),
                 newest_time: self.newest_time,
                 has_transactions: self.has_transactions(),
+                has_producers: self.has_producers,
             };
             checkpoint.write(self.storage())?;
             self.checkpointed = None;

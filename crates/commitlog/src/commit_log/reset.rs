@@ -61,6 +61,7 @@ impl CommitLog {
             high_watermark: start,
             newest_time: self.newest_time,
             has_transactions: self.has_transactions(),
+            has_producers: self.has_producers,
         };
         checkpoint.write(self.storage())?;
         self.checkpointed = None;

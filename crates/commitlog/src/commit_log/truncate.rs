@@ -159,6 +159,7 @@ impl CommitLog {
             high_watermark: self.high_watermark.min(recovery_offset),
             newest_time: self.newest_time,
             has_transactions: self.has_transactions(),
+            has_producers: self.has_producers,
         };
         checkpoint.write(self.storage())?;
         self.checkpointed = None;

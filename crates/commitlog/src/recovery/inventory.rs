@@ -29,6 +29,7 @@ impl Recovery<'_> {
         let has_void_claims = has(file_names::VOID_CLAIMS);
         let has_known_damage = has(file_names::KNOWN_DAMAGE);
         self.has_transactions = has(file_names::TRANSACTIONS);
+        self.has_producers_file = has(file_names::PRODUCERS);
         let has_set_aside = has(file_names::SET_ASIDE);
         let counts_for_nothing = |name: &String| {
             let leftover = name.ends_with(TEMPORARY_SUFFIX) || name.ends_with(file_names::RELEASED_SUFFIX);

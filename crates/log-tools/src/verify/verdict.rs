@@ -30,7 +30,7 @@ pub struct Verdict {
     /// Files that are missing or wrong but can be derived from others, such as indexes. The next start of a
     /// server creates them again.
     pub made_anew: Vec<String>,
-    /// Whether the file `producers` is damaged. No message is lost by that.
+    /// Whether the file `producers` is damaged or lost. No message is lost by that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub producers_damaged: bool,
     /// The number of damaged ranges.

@@ -4,11 +4,6 @@ use liftbridge_commitlog::{BatchHeader, BatchRole, OpenBatch, ProducerStamp};
 use liftbridge_replication::{IdHash, StoredBatch};
 use liftbridge_types::{ProducerEpoch, ProducerId, Sequence, Stamp, message_id};
 
-/// Whether the batch has a stamp or message ids.
-pub(crate) fn is_remembered(header: &BatchHeader, role: BatchRole) -> bool {
-    header.producer.is_some() && !role.is_marker() || header.has_message_ids
-}
-
 /// The ids of the records, each with the position of its record.
 pub(crate) fn hashed_ids(batch: &OpenBatch) -> Vec<(u32, IdHash)> {
     let base = batch.header().base_offset;

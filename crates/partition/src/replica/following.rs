@@ -28,7 +28,6 @@ use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, Foll
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, TraceContext};
 
 use crate::context::PartitionContext;
-use crate::producers::is_remembered;
 use crate::requests::PartitionRoute;
 use crate::state::{LogFailed, OpenLog, Until, stable_end};
 use crate::turn::PeerEvent;
@@ -261,7 +260,7 @@ impl Following<'_> {
         }
         self.settle_claim(&header).map_err(NotAppended::Failed)?;
         let prepared =
-            if is_remembered(&header, BatchRole::of(batch)) { self.open.prepare_remembered() } else { Ok(()) };
+            if header.has_stamp_or_ids(BatchRole::of(batch)) { self.open.prepare_remembered() } else { Ok(()) };
         match prepared.and_then(|()| self.open.log.append_batches(batch)) {
             Ok(_) => {
                 self.open.producers.on_copied(&header, batch);

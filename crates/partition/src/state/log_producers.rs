@@ -3,7 +3,8 @@
 //! The log's file `producers` has the state before some committed and durable offset, and the batches behind that
 //! offset have the rest. The state is read when it is first needed, and an idle partition drops it again.
 //!
-//! - The file exists before the first batch with a stamp or an id is written. So a log without it is never searched.
+//! - The file exists before the first batch with a stamp or an id is written. So a log without it is never searched,
+//!   unless the log says that it has lost the file.
 //! - The file is brought up to date before batches are removed or compacted.
 //! - The file never goes beyond the log's end when the log is appended to.
 //! - If batches are removed that the state lacks, the state says so. Then the leader refuses what may repeat them.
@@ -58,11 +59,12 @@ pub(crate) struct LogProducers {
 impl LogProducers {
     /// Finds out whether the log has the file. `window` is the stream's window for ids.
     pub(crate) fn open(context: &Arc<PartitionContext>, log: &CommitLog, window: Duration) -> Result<Self, LogError> {
+        let file_end = unless_unreadable(log.producers_end(), Some(Offset::ZERO))?;
         Ok(Self {
             context: Arc::clone(context),
             lifetimes: Lifetimes { producers: context.server.producers.limits.expire_after, ids: window },
             ids_start: Offset::ZERO,
-            file_end: unless_unreadable(log.producers_end(), Some(Offset::ZERO))?,
+            file_end: file_end.or(log.expects_producers().then_some(Offset::ZERO)),
             may_lack_file: false,
             file_bytes: 0,
             unsaved_bytes: 0,
@@ -125,14 +127,19 @@ impl LogProducers {
         let (start, mut state) = self.read_file(log)?;
         state.truncate(log.log_end());
         let held = server.producers.hold(state, self.lifetimes.ids);
-        let (mut reader, mut first_time) = (log.view().reader(start), None);
+        // Retention removes whole batches, and compaction removes records with their ids.
+        let removed_end = log.log_start().max(log.view().compared_end());
+        let mut after_removed = None;
+        let mut reader = log.view().reader(start);
         (self.unread, self.unsaved_bytes) = (Damage::default(), 0);
         loop {
             match reader.read(log.log_end(), READ_BYTES) {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => {
-                    let time = batches.first().map(|batch| batch.header().append_time);
-                    (first_time, self.after_unread) = (first_time.or(time), self.after_unread.or(time));
+                    let mut headers = batches.iter().map(Batch::header);
+                    self.after_unread = self.after_unread.or(batches.first().map(|batch| batch.header().append_time));
+                    let first_kept = headers.find(|header| header.end_offset() > removed_end);
+                    after_removed = after_removed.or(first_kept.map(|header| header.append_time));
                     batches.iter().for_each(|batch| self.replay(&held, batch, start));
                 }
                 Err(ReadError::Damaged { offsets, .. }) => {
@@ -145,8 +152,8 @@ impl LogProducers {
             }
             server.producers.make_room(server.now());
         }
-        if start < log.log_start() {
-            held.with(|state| state.note_unread(log.log_start(), first_time.unwrap_or_else(|| server.now())));
+        if start < removed_end {
+            held.with(|state| state.note_unread(removed_end, after_removed.unwrap_or_else(|| server.now())));
         }
         held.with(|state| state.ids.forget_before(self.ids_start));
         server.producers.make_room(server.now());
@@ -170,7 +177,7 @@ impl LogProducers {
         }
         let route = &self.context.route;
         tracing::warn!(stream = %route.stream, partition = %route.partition,
-            "the file `producers` is damaged: reading the whole log instead. Producers whose messages are removed are \
+            "the file `producers` is damaged or lost: reading the whole log instead. Producers whose messages are removed are \
              forgotten");
         (self.file_end, self.may_lack_file) = (Some(Offset::ZERO), true);
         Ok((Offset::ZERO, Producers::new(salt)))
@@ -319,8 +326,14 @@ impl LogProducers {
         if !is_empty || !self.unread.is_empty() {
             return self.write(log, end);
         }
+        if self.file_end.is_none() {
+            return Ok(());
+        }
+        let removed = log.remove_producers();
         // If the removal fails, the file may be gone nevertheless.
-        if self.file_end.take().is_some() { log.remove_producers() } else { Ok(()) }
+        self.file_end = self.file_end.filter(|_| log.expects_producers());
+        self.may_lack_file = removed.is_err();
+        removed
     }
 
     fn write(&mut self, log: &mut CommitLog, end: Offset) -> Result<(), AppendError> {

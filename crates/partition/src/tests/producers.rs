@@ -36,6 +36,26 @@ async fn a_damaged_file_of_producers_is_replaced_by_what_the_log_says() {
 }
 
 #[tokio::test]
+async fn a_deleted_file_of_producers_is_replaced_by_what_the_log_says() {
+    let volume = Arc::new(MemoryVolume::new());
+    let node = Node::new(Arc::clone(&volume) as Arc<dyn Volume>, |_| {});
+    let partition = node.open(0);
+    assert_eq!(publish(&partition, 0).await, Ok((0, false)));
+    assert_eq!(publish(&partition, 1).await, Ok((1, false)));
+    // First only the checkpoint shows that there was such a file, and then only the batches do.
+    for names in [&["producers"][..], &["producers", "checkpoint", "00000000000000000000.index"]] {
+        partition.pause().await;
+        let storage = volume.directory(&spec(0).directory);
+        for file in storage.list().unwrap().iter().filter(|file| names.contains(&file.name.as_str())) {
+            storage.remove(&file.name).unwrap();
+        }
+        partition.resume().await;
+        assert_eq!(publish(&partition, 0).await, Ok((0, true)), "{names:?}");
+    }
+    assert_eq!(publish(&partition, 2).await, Ok((2, false)));
+}
+
+#[tokio::test]
 async fn the_file_of_producers_is_written_although_a_read_error_has_hidden_its_absence() {
     let mut stored_count = 0;
     // Each operation of the opening fails in turn. One of them looks for the file.

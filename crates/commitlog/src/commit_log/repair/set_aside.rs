@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use liftbridge_types::{Codec, Damage, LeaderEpoch, Offset, Timestamp};
+use liftbridge_types::{Damage, LeaderEpoch, Offset, Timestamp};
 
 use super::{Gap, OffsetState};
 use crate::batch::{Batch, BatchHeader, BatchRole, HEADER_BYTES};
@@ -212,17 +212,8 @@ fn empty_batch(offsets: &Range<Offset>, leader_epoch: LeaderEpoch, append_time: 
         base_offset: offsets.start,
         leader_epoch,
         append_time,
-        stable_end: None,
-        high_watermark: None,
-        bytes: u32::try_from(HEADER_BYTES).expect("a header is short"),
         last_offset_delta: last_offset_delta(offsets),
-        record_count: 0,
-        producer: None,
-        codec: Codec::None,
-        is_encrypted: false,
-        may_expire: false,
-        is_kafka: false,
-        has_message_ids: false,
+        ..BatchHeader::unplaced()
     };
     let mut bytes = vec![0; HEADER_BYTES];
     header.encode_into(&mut bytes, role);

@@ -14,7 +14,7 @@ pub(super) fn text(verdict: &Verdict) -> String {
         "{files} files, {bytes} bytes, {batches} batches, {records} records, offsets from {start} to before {end}"
     );
     if verdict.producers_damaged {
-        text += "\nthe file `producers` is damaged: producers without a message in the log will be forgotten";
+        text += "\nthe file `producers` is damaged or lost: producers without a message in the log will be forgotten";
     } else if verdict.damaged_ranges == 0 {
         text += ": every checksum is right";
     }

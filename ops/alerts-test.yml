@@ -99,6 +99,10 @@ tests:
           liftbridge_partition_awaited_offsets{job="liftbridge", instance="c", stream="pay", partition="1",
           offsets="8 to 15", lost_by="a", waits_for="b"}
         values: 8+0x10
+      - series: >-
+          liftbridge_partition_awaited_offsets{job="liftbridge", instance="c", stream="pay", partition="2",
+          offsets="3 to 5", lost_by="a", waits_for=""}
+        values: 3+0x10
     alert_rule_test:
       - alertname: LiftbridgeMessagesMissing
         eval_time: 1m
@@ -110,6 +114,13 @@ tests:
               description: >-
                 a of liftbridge has lost 8 offsets, 8 to 15, of partition 1 of pay. Start b with its files. To give the
                 messages up instead, run liftbridge-admin partitions elect pay 1 a
+              runbook_url: docs/alerts.md#liftbridgemessagesmissing
+          - exp_labels: {severity: page, job: liftbridge, stream: pay, partition: "2", offsets: 3 to 5, lost_by: a}
+            exp_annotations:
+              summary: A partition waits for committed messages that a replica has lost.
+              description: >-
+                a of liftbridge has lost 3 offsets, 3 to 5, of partition 2 of pay. No other replica has them. To go on
+                without them, run liftbridge-admin partitions elect pay 2 a
               runbook_url: docs/alerts.md#liftbridgemessagesmissing
 
   - name: a disk refuses messages, one is nearly full, one fills, and one is steady

@@ -41,9 +41,9 @@ groups:
           summary: A partition waits for committed messages that a replica has lost.
           description: >-
             {{ $labels.lost_by }} of {{ $labels.job }} has lost {{ $value }} offsets, {{ $labels.offsets }}, of partition
-            {{ $labels.partition }} of {{ $labels.stream }}. Start {{ $labels.waits_for }} with its files. To give the
-            messages up instead, run liftbridge-admin partitions elect {{ $labels.stream }} {{ $labels.partition }}
-            {{ $labels.lost_by }}
+            {{ $labels.partition }} of {{ $labels.stream }}. {{ if $labels.waits_for }}Start {{ $labels.waits_for }} with
+            its files. To give the messages up instead,{{ else }}No other replica has them. To go on without them,{{ end }}
+            run liftbridge-admin partitions elect {{ $labels.stream }} {{ $labels.partition }} {{ $labels.lost_by }}
           runbook_url: docs/alerts.md#liftbridgemessagesmissing
 
       - alert: LiftbridgeReplicasMissing

@@ -352,7 +352,7 @@ impl fmt::Display for Obstacle {
                     names.join("` or `")
                 )
             }
-            Self::LostRecords(awaited) => write!(f, "it has no leader: {awaited}"),
+            Self::LostRecords(awaited) => write!(f, "it serves no client: {awaited}"),
             Self::Paused => write!(f, "it is paused: the next publish to it opens it again"),
             Self::Offline { reason } => {
                 write!(f, "its files failed at the leader, until that server is restarted: {reason}")

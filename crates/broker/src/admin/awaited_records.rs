@@ -4,7 +4,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream};
+use liftbridge_metadata_raft::{Brokers, Stream};
 use liftbridge_partition::{LogKey, as_gauge};
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamName};
 use metrics::Unit;
@@ -24,19 +24,20 @@ pub struct AwaitedRecords {
     /// The replica that has lost them.
     lost_by: BrokerId,
     offsets: Range<Offset>,
-    /// The replicas that have every committed message. If none is known to, all other replicas.
+    /// The replicas that have every committed message. If none is known to, all other replicas that do not run.
     waits_for: Vec<BrokerId>,
 }
 
 impl AwaitedRecords {
     /// `None` unless the partition waits for lost messages.
-    pub(crate) fn of(stream: &Stream, partition: PartitionId, agreed: &AgreedPartition) -> Option<Self> {
+    pub(crate) fn of(stream: &Stream, partition: PartitionId, brokers: &Brokers) -> Option<Self> {
+        let agreed = stream.partition(partition)?;
         let loss = agreed.loss.as_ref()?;
         let is_other = |id: &&BrokerId| **id != loss.replica;
         let complete = agreed.isr.iter().chain(agreed.eligible.iter());
         let mut waits_for: Vec<BrokerId> = complete.filter(is_other).cloned().collect();
         if waits_for.is_empty() {
-            waits_for = agreed.replicas.iter().filter(is_other).cloned().collect();
+            waits_for = agreed.replicas.iter().filter(is_other).filter(|id| !brokers.is_serving(id)).cloned().collect();
         }
         let lost_by = loss.replica.clone();
         Some(Self { stream: stream.name.clone(), partition, lost_by, offsets: loss.offsets.clone(), waits_for })
@@ -54,14 +55,18 @@ impl AwaitedRecords {
 impl fmt::Display for AwaitedRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { stream, partition, lost_by, .. } = self;
-        write!(
-            f,
-            "`{lost_by}` has lost the committed offsets {} of partition {partition} of `{stream}`. The partition waits \
-             for `{}`, and goes on by itself when that server is back with its files. To give these messages up instead, \
-             run `liftbridge-admin partitions elect {stream} {partition} {lost_by}`",
-            self.offsets_text(),
-            self.awaited_servers().join("` or `")
-        )
+        let offsets = self.offsets_text();
+        write!(f, "`{lost_by}` has lost the committed offsets {offsets} of partition {partition} of `{stream}`. ")?;
+        match self.awaited_servers().as_slice() {
+            [] => write!(f, "All other replicas run, and none has supplied them. To go on without these messages")?,
+            servers => write!(
+                f,
+                "The partition waits for `{}`, and goes on by itself when that server is back with its files. To give \
+                 these messages up instead",
+                servers.join("` or `")
+            )?,
+        }
+        write!(f, ", run `liftbridge-admin partitions elect {stream} {partition} {lost_by}`")
     }
 }
 
@@ -117,10 +122,12 @@ impl LocalReplicas {
         if self.member.controller().as_ref() != Some(&self.member.id) {
             return Vec::new();
         }
-        let (_, streams) = self.member.metadata.streams();
-        let of_stream = |stream: &Stream| -> Vec<AwaitedRecords> {
-            stream.numbered_partitions().filter_map(|(id, agreed)| AwaitedRecords::of(stream, id, agreed)).collect()
-        };
-        streams.iter().flat_map(|stream| of_stream(stream)).collect()
+        let state = self.member.metadata.state();
+        let mut awaited = Vec::new();
+        for stream in state.streams().iter() {
+            let partitions = stream.numbered_partitions();
+            awaited.extend(partitions.filter_map(|(id, _)| AwaitedRecords::of(stream, id, state.brokers())));
+        }
+        awaited
     }
 }

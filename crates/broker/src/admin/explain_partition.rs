@@ -53,17 +53,7 @@ impl AdminCalls<'_> {
             // No worker runs for a paused partition. Its log ends where it ended when the files were closed.
             Some(leader) if *leader == self.node.member.id && !agreed_only => {
                 let status = replica.map(|replica| replica.status()).filter(|status| status.state == RunState::Paused);
-                explanation.log = status.map(|status| {
-                    let PartitionStatus { log_start, high_watermark, log_end, .. } = status;
-                    ExplainedLog {
-                        log_start,
-                        high_watermark,
-                        log_end,
-                        visible_end: status.visible_end(),
-                        decided_end: status.decided.decided_end,
-                        message_end: status.message_end(),
-                    }
-                });
+                explanation.log = status.as_ref().map(log_of);
             }
             Some(leader) if *leader != self.node.member.id && !agreed_only => {
                 return Err(ExplainError::NotLeader { leader: leader.clone(), address: self.address_of(leader) });
@@ -89,7 +79,7 @@ impl AdminCalls<'_> {
         let in_sync_min = agreed.minimum_in_sync(self.node.replicas.min_isr(stream, agreed));
         let in_sync_count = agreed.isr.len();
         let electable = || agreed.isr.iter().chain(agreed.eligible.iter()).cloned().collect();
-        let lost = AwaitedRecords::of(stream, id, agreed).map(Obstacle::LostRecords);
+        let lost = AwaitedRecords::of(stream, id, state.brokers()).map(Obstacle::LostRecords);
         let no_leader = lost.or_else(|| agreed.leader.is_none().then(|| Obstacle::NoLeader { electable: electable() }));
         let too_few = Obstacle::Leader(Wait::TooFewInSync { in_sync_count, minimum: in_sync_min });
         let obstacles =
@@ -125,23 +115,24 @@ impl AdminCalls<'_> {
         let asked = tokio::time::timeout(WORKER_PATIENCE, replica.explain());
         let said = asked.await.map_err(|_| Obstacle::Busy)?.ok_or(Obstacle::NotBegun)?;
         let Explanation { high_watermark, log_end, .. } = said;
-        Ok((
-            ExplainedLog {
-                log_start: status.log_start,
-                high_watermark,
-                log_end,
-                visible_end: status.visible_end(),
-                decided_end: status.decided.decided_end,
-                message_end: status.message_end(),
-            },
-            said,
-        ))
+        Ok((ExplainedLog { high_watermark, log_end, ..log_of(&status) }, said))
     }
 
     /// The address at which clients reach a broker.
     pub(crate) fn address_of(self, id: &BrokerId) -> Option<String> {
         let state = self.node.member.metadata.state();
         state.brokers().get(id).map(|broker| format!("{}:{}", broker.host, broker.port))
+    }
+}
+
+fn log_of(status: &PartitionStatus) -> ExplainedLog {
+    ExplainedLog {
+        log_start: status.log_start,
+        high_watermark: status.high_watermark,
+        log_end: status.log_end,
+        visible_end: status.visible_end(),
+        decided_end: status.decided.decided_end,
+        message_end: status.message_end(),
     }
 }
 

@@ -4,7 +4,8 @@
 //! There are three reasons to ask:
 //!
 //! - **The log has lost records,** and its files prove that. The leader goes on only when another replica can supply
-//!   them, or when all have answered that they cannot. Otherwise it resigns, and the partition waits.
+//!   them, or when all have answered that they cannot and one of them can still follow. Otherwise it resigns, and the
+//!   partition waits.
 //! - **The server has restarted,** and too few replicas are in sync. Its files may have been set back without a trace,
 //!   for example to an old copy. Nothing speaks against its log, so it waits only for a while.
 //! - **A follower knows of committed records** that the leader has never had. That follower was away while the leader
@@ -187,22 +188,39 @@ impl Leader {
         lost
     }
 
-    /// The lost records that only a replica may have that has not answered.
+    /// The lost records that this leader must not go on without.
     fn awaited_records(&self) -> Damage {
-        if self.have_all_answered() { Damage::default() } else { self.unsupplied() }
+        let unsupplied = self.unsupplied();
+        if self.have_all_answered() && !self.would_stop_followers(&unsupplied) { Damage::default() } else { unsupplied }
+    }
+
+    /// Whether no follower could ever catch up or take over, because all logs end before the lost records do. For
+    /// example, the leader has lost offsets 300 to 305, and the best follower ends at 303. If the leader went on, not
+    /// even 300 to 302 would come back. Damage that lies within the log and that no follower has any part of is no
+    /// reason to stop: this log has been the only copy before.
+    fn would_stop_followers(&self, unsupplied: &Damage) -> bool {
+        let Some(last) = unsupplied.ranges().last() else { return false };
+        let is_partly_supplied = *unsupplied != self.lost();
+        (last.end >= self.log_end() || is_partly_supplied)
+            && self.others_with_all().next().is_none()
+            && self.answers_that_count().all(|(_, log)| self.shared_end(log) < last.end)
+    }
+
+    /// Up to where a follower's log is known to have the same records as this one.
+    fn shared_end(&self, log: &FollowerLog) -> Offset {
+        match self.history.judge(log.tail) {
+            Verdict::Inside => log.tail.end,
+            Verdict::Parted(known) if known.epoch == log.tail.epoch => known.end.min(log.tail.end),
+            Verdict::Parted(_) | Verdict::Gone => Offset::ZERO,
+        }
     }
 
     /// The lost records that none of the answering followers can read.
     fn unsupplied(&self) -> Damage {
         let mut unsupplied = self.lost();
         for (_, log) in self.answers_that_count() {
-            let shared_end = match self.history.judge(log.tail) {
-                Verdict::Inside => log.tail.end,
-                Verdict::Parted(known) if known.epoch == log.tail.epoch => known.end.min(log.tail.end),
-                Verdict::Parted(_) | Verdict::Gone => Offset::ZERO,
-            };
             let mut supplied = unsupplied.without(&log.damaged);
-            supplied.truncate(shared_end);
+            supplied.truncate(self.shared_end(log));
             unsupplied = unsupplied.without(&supplied);
         }
         unsupplied

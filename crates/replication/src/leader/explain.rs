@@ -60,7 +60,7 @@ pub enum Wait {
     Superseded,
     /// Other replicas may have more records than the leader.
     Comparing,
-    /// The leader has lost records, and a replica that has not answered may have them.
+    /// The leader has lost records, and no replica that has answered has them.
     LostRecords {
         /// From the first lost offset to the end of the last one.
         offsets: Range<Offset>,
@@ -173,6 +173,14 @@ impl fmt::Display for Wait {
             }
             Self::Superseded => write!(f, "a replica knows of a later leader, and this one does not yet"),
             Self::Comparing => write!(f, "the leader has restarted and asks the other replicas whether one has more"),
+            Self::LostRecords { offsets, silent } if silent.is_empty() => write!(
+                f,
+                "the leader has lost offsets {} to {}, and no other replica has them. It serves no client, and stops \
+                 leading after `clustering.replica.max.lag.time`. Then `partitions elect` can give them up. That needs \
+                 feature level 16",
+                offsets.start,
+                offsets.end.previous().unwrap_or_default()
+            ),
             Self::LostRecords { offsets, silent } => {
                 let silent: Vec<&str> = silent.iter().map(BrokerId::as_str).collect();
                 write!(

@@ -69,6 +69,33 @@ fn it_goes_on_when_no_replica_has_the_records() {
 }
 
 #[test]
+fn it_waits_for_an_operator_if_no_follower_could_catch_up_or_take_over() {
+    for (end_of_b, first_missing) in [(6, 6), (3, 4)] {
+        let mut fixture = leader_with_loss(|assignment| {
+            assignment.in_sync_min = Some(1);
+            assignment.eligible.clear();
+        });
+        answer(&mut fixture, "c", 3);
+        answer(&mut fixture, "b", end_of_b);
+        assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
+        let offsets = Offset::new(first_missing)..Offset::new(8);
+        assert!(fixture.tick(10).contains(&Effect::ReportLoss { offsets }));
+    }
+}
+
+#[test]
+fn older_damage_of_the_only_complete_copy_does_not_stop_it() {
+    let log = LogState { damaged: Damage::from_iter([Offset::new(4)..Offset::new(8)]), ..log(&[(5, 0)], 20, 20, 20) };
+    let mut fixture = leader_with(log, |assignment| {
+        assignment.in_sync_min = Some(1);
+        assignment.eligible.clear();
+    });
+    answer(&mut fixture, "c", 0);
+    answer(&mut fixture, "b", 4);
+    assert_eq!(fixture.propose(0, AckPolicy::Leader, Some(20)), [let_in(0)]);
+}
+
+#[test]
 fn an_unclean_election_gives_up_only_what_no_running_replica_has() {
     let mut fixture = leader_with_loss(|assignment| {
         assignment.unclean_epoch = Some(EPOCH);

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use liftbridge_broker::partition_directory;
 use liftbridge_commitlog::{JOURNAL_DIRECTORY, Journal, JournalOptions, Volume};
-use liftbridge_metadata_raft::{ClusterState, Command, ElectUnclean, PartitionName};
-use liftbridge_types::Offset;
+use liftbridge_metadata_raft::{ClusterState, Command, ElectUnclean, Partition, PartitionName, Stream};
+use liftbridge_types::{Offset, PartitionId};
 
 use super::World;
 use crate::cluster::files::{Files, Harm};
 use crate::cluster::medium::durable_files;
 use crate::cluster::replica::{Replica, is_irreconcilable};
+use crate::cluster::server::Server;
 use crate::cluster::settings::LAG_MAX;
 use crate::cluster::words::{PartitionKey, broker, server};
 
@@ -85,15 +86,14 @@ impl World {
         let Some(state) = self.furthest_state().filter(|_| is_whole) else { return Ok(false) };
         let victim = self.one_of(|_| true).expect("a world has servers");
         let older = self.durable_directories(&state, victim)?;
-        if self.dice.percent(60) {
-            let behind = self.another_server(victim);
+        let behind = self.dice.percent(60).then(|| self.another_server(victim));
+        if let Some(behind) = behind {
             self.end(behind);
             self.keep_busy_for(LAG_MAX + PUBLISHING)?;
         }
         self.keep_busy_for(PUBLISHING)?;
         let Some(exposed) = self.end_all_servers(victim)? else { return Ok(true) };
-        let mut late = BTreeSet::from_iter(self.numbers(|server| server.number != victim));
-        late.retain(|_| self.dice.percent(40));
+        let late = self.choose_late(victim, behind);
         let mut plan = Plan { victim, late, allows_loss: self.dice.percent(25), older };
         self.harmed = Some(Harmed { server: victim, ..Harmed::default() });
         match self.dice.percent(20) && exposed.iter().all(|it| it.compares && !it.complete.is_empty()) {
@@ -106,6 +106,43 @@ impl World {
         self.notice_waiting_partitions()?;
         self.start_together(Vec::from_iter(plan.late))?;
         Ok(true)
+    }
+
+    /// The servers that stay away. In the worst case the victim and the server that is behind have a majority without
+    /// the complete replicas. Chance alone would rarely find that case.
+    fn choose_late(&mut self, victim: u64, behind: Option<u64>) -> BTreeSet<u64> {
+        let mut late = self.numbers(|server| server.number != victim);
+        match behind.filter(|_| self.dice.percent(70)) {
+            Some(behind) => {
+                late.retain(|number| *number != behind);
+                while late.len() > (self.servers.len() - 1) / 2 {
+                    late.swap_remove(self.dice.index(late.len()));
+                }
+            }
+            None => late.retain(|_| self.dice.percent(40)),
+        }
+        BTreeSet::from_iter(late)
+    }
+
+    /// Ends the waits that no replica can end, as an operator would when all servers are back. With a minimum of one,
+    /// the cluster does not know which follower has every committed record. The usual rules go on checking that none
+    /// of them is given up.
+    pub(super) fn end_hopeless_waits(&mut self) -> Result<(), String> {
+        let are_all_back = self.servers.values().all(Server::serves);
+        let Some(state) = self.furthest_state().filter(|_| are_all_back) else { return Ok(()) };
+        for stream in state.streams().iter().filter(|stream| stream.overrides.min_isr == Some(1)) {
+            let is_waiting = |agreed: &Partition| agreed.loss.is_some() && agreed.leader.is_none();
+            for (partition, _) in stream.numbered_partitions().filter(|(_, agreed)| is_waiting(agreed)) {
+                self.count("waits that an operator ended");
+                self.elect_uncleanly(stream, partition)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn elect_uncleanly(&mut self, stream: &Stream, partition: PartitionId) -> Result<(), String> {
+        let partition = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition };
+        self.ask(Command::ElectUnclean(ElectUnclean { partition, to: None }), None).map(drop)
     }
 
     /// Reads the logs of the harmed server, as its scrubbing would after some minutes. A start does not read sealed
@@ -290,8 +327,7 @@ impl World {
             for (partition, _) in stream.numbered_partitions().filter(|(_, agreed)| agreed.loss.is_some()) {
                 self.count("partitions that waited for lost records");
                 if self.given_up.contains(&PartitionKey { stream: stream.id, partition }) {
-                    let partition = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition };
-                    self.ask(Command::ElectUnclean(ElectUnclean { partition, to: None }), None)?;
+                    self.elect_uncleanly(stream, partition)?;
                 }
             }
         }

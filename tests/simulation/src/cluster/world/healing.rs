@@ -145,6 +145,7 @@ impl World {
             self.relax_minimum()?;
             self.give_up_forgotten();
             self.scrub_harmed_files()?;
+            self.end_hopeless_waits()?;
         }
         let is_lame = |server: &Server| server.process.as_ref().is_some_and(Process::is_lame);
         for number in self.numbers(is_lame) {

@@ -179,7 +179,8 @@ impl Recovery<'_> {
     /// Whether the log has the file `producers`, or has lost it. The checkpoint knows that for the batches before it:
     /// the file is removed when their producers have expired.
     fn has_producers(&self, checkpoint: Option<&Checkpoint>) -> bool {
-        let checkpointed_end = checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.recovery_offset);
+        // A repair sets the recovery offset back, and keeps the high watermark.
+        let checkpointed_end = checkpoint.map_or(Offset::ZERO, |it| it.recovery_offset.max(it.high_watermark));
         self.has_producers_file
             || checkpoint.is_some_and(|checkpoint| checkpoint.has_producers)
             || self.producers_end > checkpointed_end

@@ -104,12 +104,18 @@ impl CommitLog {
         self.check_usable()?;
         let had_producers = self.has_producers;
         self.note_producers(false);
-        let removed = self.checkpoint(self.high_watermark).and_then(|()| {
-            self.sync_directory()?;
-            Ok(small_file::remove(self.storage(), PRODUCERS)?)
-        });
-        removed.inspect_err(|_| self.note_producers(had_producers))?;
+        self.checkpoint_and_remove_producers().inspect_err(|_| self.note_producers(had_producers))?;
         self.sync_directory()
+    }
+
+    fn checkpoint_and_remove_producers(&mut self) -> Result<(), AppendError> {
+        if self.shared.segments().is_empty() {
+            self.write_empty_checkpoint(self.log_end())?;
+        } else {
+            self.checkpoint(self.high_watermark)?;
+        }
+        self.sync_directory()?;
+        Ok(small_file::remove(self.storage(), PRODUCERS)?)
     }
 
     fn note_producers(&mut self, has_producers: bool) {
@@ -186,9 +192,38 @@ mod tests {
         log.write_producers(Offset::new(1), b"state").unwrap();
         log.close().unwrap();
         storage.remove(PRODUCERS).unwrap();
-        assert!(open().expects_producers());
+        let is_reported = || Rehearsal::of(&storage).unwrap().has_damaged_producers();
+        assert!(open().expects_producers() && is_reported());
         open().remove_producers().unwrap();
+        assert!(!open().expects_producers() && !is_reported());
+    }
+
+    #[test]
+    fn a_file_that_is_removed_after_a_reset_is_not_lost() {
+        let volume = MemoryVolume::new();
+        let open = || CommitLog::open(volume.directory("log"), LogOptions::default()).unwrap().0;
+        let mut log = open();
+        append(&mut log, 1);
+        log.write_producers(Offset::new(1), b"state").unwrap();
+        log.reset(Offset::new(9)).unwrap();
+        log.remove_producers().unwrap();
+        drop(log);
+        assert_eq!(open().log_start(), Offset::new(9));
         assert!(!open().expects_producers());
+    }
+
+    #[test]
+    fn the_loss_of_the_file_is_noticed_after_a_kill_when_its_batches_are_in_sealed_segments() {
+        let storage = MemoryVolume::new().directory("log");
+        let options = LogOptions { segment_bytes_max: 1, ..LogOptions::default() };
+        let open = || CommitLog::open(Arc::clone(&storage), options).unwrap().0;
+        let mut log = open();
+        log.begin_producers().unwrap();
+        append(&mut log, 1);
+        append(&mut log, 1);
+        drop(log);
+        storage.remove(PRODUCERS).unwrap();
+        assert!(open().expects_producers());
     }
 
     #[test]

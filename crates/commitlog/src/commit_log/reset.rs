@@ -48,11 +48,8 @@ impl CommitLog {
         Ok(self.remove_released().map(drop)?)
     }
 
-    fn begin_at(&mut self, start: Offset) -> Result<(), AppendError> {
-        let emptied = self.shared.segments();
-        self.active = None;
-        self.truncation_count += 1;
-        self.clear_tail();
+    /// Writes the checkpoint of a log without segments that begins at `start`.
+    pub(super) fn write_empty_checkpoint(&mut self, start: Offset) -> Result<(), AppendError> {
         let checkpoint = Checkpoint {
             segment: start,
             file_position: 0,
@@ -65,6 +62,15 @@ impl CommitLog {
         };
         checkpoint.write(self.storage())?;
         self.checkpointed = None;
+        Ok(())
+    }
+
+    fn begin_at(&mut self, start: Offset) -> Result<(), AppendError> {
+        let emptied = self.shared.segments();
+        self.active = None;
+        self.truncation_count += 1;
+        self.clear_tail();
+        self.write_empty_checkpoint(start)?;
         self.sync_directory()?;
         self.shared.set_log_end(start);
         self.high_watermark = start;

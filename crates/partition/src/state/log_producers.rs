@@ -127,19 +127,16 @@ impl LogProducers {
         let (start, mut state) = self.read_file(log)?;
         state.truncate(log.log_end());
         let held = server.producers.hold(state, self.lifetimes.ids);
-        // Retention removes whole batches, and compaction removes records with their ids.
-        let removed_end = log.log_start().max(log.view().compared_end());
-        let mut after_removed = None;
         let mut reader = log.view().reader(start);
+        let mut first_time = None;
         (self.unread, self.unsaved_bytes) = (Damage::default(), 0);
         loop {
             match reader.read(log.log_end(), READ_BYTES) {
                 Ok(batches) if batches.is_empty() => break,
                 Ok(batches) => {
-                    let mut headers = batches.iter().map(Batch::header);
-                    self.after_unread = self.after_unread.or(batches.first().map(|batch| batch.header().append_time));
-                    let first_kept = headers.find(|header| header.end_offset() > removed_end);
-                    after_removed = after_removed.or(first_kept.map(|header| header.append_time));
+                    let time = batches.first().map(|batch| batch.header().append_time);
+                    first_time = first_time.or(time);
+                    self.after_unread = self.after_unread.or(time);
                     batches.iter().for_each(|batch| self.replay(&held, batch, start));
                 }
                 Err(ReadError::Damaged { offsets, .. }) => {
@@ -152,8 +149,8 @@ impl LogProducers {
             }
             server.producers.make_room(server.now());
         }
-        if start < removed_end {
-            held.with(|state| state.note_unread(removed_end, after_removed.unwrap_or_else(|| server.now())));
+        if start < log.log_start() {
+            held.with(|state| state.note_unread(log.log_start(), first_time.unwrap_or_else(|| server.now())));
         }
         held.with(|state| state.ids.forget_before(self.ids_start));
         server.producers.make_room(server.now());
@@ -177,8 +174,8 @@ impl LogProducers {
         }
         let route = &self.context.route;
         tracing::warn!(stream = %route.stream, partition = %route.partition,
-            "the file `producers` is damaged or lost: reading the whole log instead. Producers whose messages are removed are \
-             forgotten");
+            "the file `producers` is damaged or lost: reading the whole log instead. Producers whose messages are \
+             removed are forgotten");
         (self.file_end, self.may_lack_file) = (Some(Offset::ZERO), true);
         Ok((Offset::ZERO, Producers::new(salt)))
     }

@@ -72,7 +72,7 @@ impl Following<'_> {
                     self.carry_out(&mut effects, None)?;
                 }
                 PeerEvent::Message { from, message } => {
-                    self.take_producers(&message).map_err(failed)?;
+                    self.take_producers(&message).map_err(LogFailed::of)?;
                     self.follower.step(FollowerEvent::Received { from: &from, message: &message }, &mut effects);
                     self.carry_out(&mut effects, Some(&message))?;
                 }
@@ -143,18 +143,18 @@ impl Following<'_> {
                     tracing::info!(stream = %route.stream, partition = %route.partition, %end,
                         log_end = %self.open.log.log_end(), leader = %self.follower.leader(),
                         "cutting off messages of another leader that were never committed");
-                    self.open.log.truncate(end).map_err(failed)?;
+                    self.open.log.truncate(end).map_err(LogFailed::of)?;
                     self.open.parked = false;
                     self.open.context.published_state.show_log_end(end);
                     self.open.damaged.truncate(end);
-                    self.open.follow_log_end().map_err(failed)?;
+                    self.open.follow_log_end().map_err(LogFailed::of)?;
                     // An unclean election may have given up committed offsets.
                     self.open
                         .context
                         .published_state
                         .show_committed(&mut self.open.log, self.follower.high_watermark());
                 }
-                FollowerEffect::Reset { start } => self.reset(start).map_err(failed)?,
+                FollowerEffect::Reset { start } => self.reset(start).map_err(LogFailed::of)?,
                 FollowerEffect::Trim { start } => self.trim_damaged(start)?,
                 FollowerEffect::Repair => {
                     if let Some(Message { body: Body::Repair { start, batches }, .. }) = message {
@@ -273,9 +273,11 @@ impl Following<'_> {
                     self.open.on_shortage(shortage);
                     Err(NotAppended::NoRoom)
                 }
-                None => Err(NotAppended::Failed(failed(error.into()))),
+                None => Err(NotAppended::Failed(LogFailed::of(error.into()))),
             },
-            Err(error @ (AppendError::Failed { .. } | AppendError::Key(_))) => Err(NotAppended::Failed(failed(error))),
+            Err(error @ (AppendError::Failed { .. } | AppendError::Key(_))) => {
+                Err(NotAppended::Failed(LogFailed::of(error)))
+            }
             Err(
                 error
                 @ (AppendError::NotContiguous { .. } | AppendError::StaleEpoch { .. } | AppendError::Malformed(_)),
@@ -297,7 +299,7 @@ impl Following<'_> {
             // If there is no room for the note, sync instead. Then there is no room for batches either, or each
             // costs a sync.
             Err(AppendError::Storage(error)) if error.shortage().is_some() => self.make_durable(),
-            noted => noted.map_err(failed),
+            noted => noted.map_err(LogFailed::of),
         }
     }
 
@@ -311,7 +313,7 @@ impl Following<'_> {
                     "damaged messages that the leader no longer keeps were not removed: trying again soon");
                 return Ok(());
             }
-            trimmed => trimmed.map_err(failed)?,
+            trimmed => trimmed.map_err(LogFailed::of)?,
         }
         let route = &self.open.context.route;
         tracing::info!(stream = %route.stream, partition = %route.partition, %start,
@@ -347,8 +349,8 @@ impl Following<'_> {
                 is_more_whole = !whole.is_empty();
                 self.open.context.server.metrics.repaired.increment(u64::from(is_more_whole));
             }
-            Err(AppendError::Storage(error)) if error.shortage().is_none() => return Err(failed(error.into())),
-            Err(error @ AppendError::Failed { .. }) => return Err(failed(error)),
+            Err(AppendError::Storage(error)) if error.shortage().is_none() => return Err(LogFailed::of(error.into())),
+            Err(error @ AppendError::Failed { .. }) => return Err(LogFailed::of(error)),
             Err(error) => {
                 let route = &self.open.context.route;
                 tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
@@ -383,7 +385,7 @@ impl Following<'_> {
     /// Forces the log to the medium, if the sync policy requires that before the leader may count on the records.
     fn make_durable(&mut self) -> Result<(), LogFailed> {
         if self.open.awaits_sync() {
-            self.open.sync().map_err(failed)?;
+            self.open.sync().map_err(LogFailed::of)?;
         }
         Ok(())
     }
@@ -401,14 +403,4 @@ fn refuse(route: &PartitionRoute, reason: &dyn std::fmt::Display) -> NotAppended
     tracing::warn!(stream = %route.stream, partition = %route.partition, %reason,
         "a batch from the leader was not appended");
     NotAppended::Refused
-}
-
-/// A follower that lacked space or files begins again when they are there.
-pub(super) fn failed(error: AppendError) -> LogFailed {
-    let until = match &error {
-        AppendError::Failed { shortage: Some(_), .. } => Until::Resources,
-        AppendError::Storage(error) if error.shortage().is_some() => Until::Resources,
-        _ => Until::Restart,
-    };
-    LogFailed { reason: error.to_string(), until }
 }

@@ -10,7 +10,7 @@ use liftbridge_types::{BrokerId, Offset, Timestamp};
 
 use crate::errors::PublishError;
 use crate::replica::metadata_change::MetadataChange;
-use crate::state::{OpenLog, refusal_for};
+use crate::state::{LogFailed, OpenLog, refusal_for};
 use crate::turn::PeerEvent;
 
 /// Bytes read for one message to a follower. A single batch is sent whole, even if it is larger.
@@ -178,12 +178,11 @@ impl Leading<'_> {
         self.move_leader_to_healthier();
     }
 
-    /// Gives up the lost end of the log after an unclean election. If that fails, the log takes no more records, and
-    /// the next append takes the partition offline.
+    /// Gives up the lost end of the log after an unclean election. If that fails, the partition goes offline: it
+    /// would take lost messages for stored when they are sent again. The next opening finds the loss again.
     pub(crate) fn give_up_end(&mut self, start: Offset) {
         let open = &mut *self.open;
         let end = open.log.log_end();
-        open.damaged.truncate(start);
         open.parked = false;
         let outcome = open.give_up_end(start, self.leader.assignment().leader_epoch);
         open.show_damage();
@@ -192,8 +191,12 @@ impl Leading<'_> {
         match outcome {
             Ok(()) => tracing::error!(stream = %route.stream, partition = %route.partition, %start, %end,
                 "an unclean election has given up these lost messages: readers skip their offsets"),
-            Err(error) => tracing::error!(stream = %route.stream, partition = %route.partition, %error,
-                "could not give up the lost messages after an unclean election"),
+            Err(error) => {
+                let failure = LogFailed::of(error);
+                let cause = PublishError::WentOffline { reason: failure.reason.clone() };
+                open.failure = Some(failure);
+                self.step_alone(Event::Resigned, Some(&cause));
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use liftbridge_types::{Damage, LeaderEpoch, Offset};
 
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
-use crate::replica::following::{self, Following};
+use crate::replica::following::Following;
 use crate::replica::leading::Leading;
 use crate::state::{LogFailed, OpenLog, PartitionMetadata, stable_end};
 
@@ -148,7 +148,7 @@ impl Replica {
 
     /// What a failed sync means for this replica.
     pub(crate) fn sync_failure(&self, error: AppendError) -> LogFailed {
-        if self.role.leads() { error.to_string().into() } else { following::failed(error) }
+        if self.role.leads() { error.to_string().into() } else { LogFailed::of(error) }
     }
 
     /// Ends this broker's leadership, if it leads. Publishers that still wait get `cause` as their answer. Their
@@ -263,7 +263,8 @@ impl Replica {
     }
 
     pub(crate) fn leads_for_certain(&self) -> bool {
-        matches!(&self.role, RoleHere::Leading(leader) if !leader.is_comparing() && !leader.is_superseded())
+        self.open.failure.is_none()
+            && matches!(&self.role, RoleHere::Leading(leader) if !leader.is_comparing() && !leader.is_superseded())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Why a partition can store nothing, and until when.
 
+use liftbridge_commitlog::AppendError;
 use liftbridge_types::BrokerId;
 
 /// How long a partition stays offline.
@@ -22,6 +23,18 @@ pub(crate) struct LogFailed {
     pub(crate) reason: String,
     /// How long the partition stays offline because of it.
     pub(crate) until: Until,
+}
+
+impl LogFailed {
+    /// A replica that lacked space or files begins again when they are there.
+    pub(crate) fn of(error: AppendError) -> Self {
+        let until = match &error {
+            AppendError::Failed { shortage: Some(_), .. } => Until::Resources,
+            AppendError::Storage(error) if error.shortage().is_some() => Until::Resources,
+            _ => Until::Restart,
+        };
+        Self { reason: error.to_string(), until }
+    }
 }
 
 impl From<String> for LogFailed {

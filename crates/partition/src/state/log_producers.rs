@@ -247,10 +247,13 @@ impl LogProducers {
         log: &mut CommitLog,
         damaged: &mut Damage,
     ) -> Result<(), AppendError> {
+        let is_file_ahead = self.file_end.is_some_and(|file_end| file_end > end);
+        if is_file_ahead {
+            self.load(log, damaged)?;
+        }
         self.unread.truncate(end);
         self.loaded.iter().for_each(|held| held.with(|state| state.truncate(end)));
-        if self.file_end.is_some_and(|file_end| file_end > end) {
-            self.load(log, damaged)?;
+        if is_file_ahead {
             self.write(log, end)?;
         }
         Ok(())

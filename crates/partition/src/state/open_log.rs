@@ -10,6 +10,7 @@ use liftbridge_types::{BrokerId, LeaderEpoch, Offset};
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
 use crate::read::TailShare;
+use crate::state::failure::LogFailed;
 use crate::state::log_producers::LogProducers;
 use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies};
 
@@ -36,6 +37,8 @@ pub(crate) struct OpenLog {
     pub(crate) damaged: Damage,
     /// The part of `damaged` that this leader has to give up after an unclean election.
     pub(crate) to_give_up: Damage,
+    /// Why the leader has resigned and must not use the log any more. The turn then takes the partition offline.
+    pub(crate) failure: Option<LogFailed>,
     /// This log's share of the memory for the tails of all logs.
     pub(crate) tail: TailShare,
     /// How many batches of the leader's last messages claimed that earlier records are durable while they were not
@@ -72,6 +75,7 @@ impl OpenLog {
             sync_time: Duration::ZERO,
             damaged,
             to_give_up: Damage::default(),
+            failure: None,
             tail,
             claims_settled: 0,
             parked: true,
@@ -132,8 +136,11 @@ impl OpenLog {
 
     /// See [`CommitLog::give_up_end`]. The producers of the lost records are forgotten.
     pub(crate) fn give_up_end(&mut self, start: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
+        // First the producers, or a crash in between would let lost messages pass for stored when they are sent again.
+        self.producers.forget_from(start, &mut self.log, &mut self.damaged)?;
         self.log.give_up_end(start, epoch)?;
-        self.producers.forget_from(start, &mut self.log, &mut self.damaged)
+        self.damaged.truncate(start);
+        Ok(())
     }
 
     /// Stores the producers and message ids before `committed`, so that they outlast their batches.

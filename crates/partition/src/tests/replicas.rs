@@ -5,6 +5,7 @@ mod compacting;
 mod disks;
 mod failed_syncs;
 mod leadership;
+mod lost_end;
 mod rot;
 mod trimming;
 

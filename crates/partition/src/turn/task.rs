@@ -53,6 +53,9 @@ impl Job for Partition {
                 Event::Duty(duty) => turn.on_duty(duty),
                 Event::Compacted(compaction, go_on) => turn.take_compacted(compaction, go_on),
             }
+            if let Some(failure) = turn.core.state.replica().and_then(|replica| replica.open.failure.take()) {
+                turn.become_offline(failure);
+            }
         }
         if let Some(mut log) = turn.maintenance() {
             log.plan_note();

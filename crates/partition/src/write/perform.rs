@@ -72,8 +72,6 @@ pub(crate) struct Cycle<'a> {
     began_at: Timestamp,
     /// The error for messages that the leader accepted and now refuses.
     failure: Option<PublishError>,
-    /// Why the log cannot be written any more.
-    log_failed: Option<LogFailed>,
 }
 
 impl<'a> Cycle<'a> {
@@ -93,7 +91,6 @@ impl<'a> Cycle<'a> {
             origin: None,
             began_at,
             failure: None,
-            log_failed: None,
         };
         cycle.pass_time();
         cycle
@@ -149,7 +146,7 @@ impl<'a> Cycle<'a> {
     /// The refusal if the log cannot be written. Unlike the messages that the leader accepted before, a later one is
     /// certainly not stored.
     fn refusal_after_failure(&self) -> Option<PublishError> {
-        self.log_failed.as_ref().map(|failed| PublishError::Offline { reason: failed.reason.clone() })
+        self.replica.open.failure.as_ref().map(|failed| PublishError::Offline { reason: failed.reason.clone() })
     }
 
     /// Gives the leader a proposal that fits into the batch under construction.
@@ -210,7 +207,7 @@ impl<'a> Cycle<'a> {
             // After one giant message, the worker must not keep that much memory for good.
             self.buffers.builder = BatchBuilder::new();
         }
-        self.log_failed.map_or(Ok(self.waiting_count), Err)
+        self.replica.open.failure.take().map_or(Ok(self.waiting_count), Err)
     }
 
     /// Whether these records fit into the batch under construction. Into an empty batch they always do.
@@ -311,7 +308,7 @@ impl<'a> Cycle<'a> {
     fn on_log_failed(&mut self, error: &AppendError) {
         let reason = error.to_string();
         self.failure = Some(PublishError::WentOffline { reason: reason.clone() });
-        self.log_failed = Some(reason.into());
+        self.replica.open.failure = Some(reason.into());
         self.replica.leader.step(self.began_at, Event::Resigned, &mut self.buffers.effects);
     }
 

@@ -1,0 +1,110 @@
+//! An unclean election gives up the end that the leader's log has lost.
+
+use std::io::ErrorKind;
+
+use liftbridge_commitlog::{CommitLog, LogOptions};
+use liftbridge_types::Stamp;
+
+use super::*;
+use crate::requests::Publish;
+use crate::testing::request;
+
+const DIRECTORY: &str = "streams/orders/0";
+/// Longer than a leader waits for other replicas after an unclean election.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Sends the first message of one producer to replica 0. Returns its offset.
+async fn publish_stamped(replicas: &Replicas) -> Result<u64, PublishError> {
+    let stamp = Stamp::from_wire((7, 0, 0), None, false).ok();
+    let message = Publish { stamp, ack_policy: AckPolicy::All, ..request(b"stamped") };
+    let answer = replicas.partition(0).post_all(vec![message]).remove(0);
+    replicas.settle().await;
+    Ok(answer.await.unwrap()?.offset.get())
+}
+
+/// Replica 0 has lost the stamped message at offset 1, which its file `producers` still knows. It was just elected
+/// uncleanly, and still waits for replica 1.
+async fn elected_without_its_end(disk: &FaultyVolume) -> Replicas {
+    let volumes: Vec<Arc<dyn Volume>> = vec![Arc::new(disk.clone()), Arc::new(MemoryVolume::new())];
+    let mut replicas = Replicas::start(volumes, |config, spec| {
+        // With such a short interval, each stamp gets into the file `producers`.
+        config.log_options.checkpoint_interval_bytes = 1;
+        spec.settings.min_isr = Some(1);
+    })
+    .await;
+    publish(&replicas, 0, &["plain"]).await;
+    assert_eq!(publish_stamped(&replicas).await, Ok(1));
+    check_same(&replicas, 2, 2).await;
+    let kept_bytes = replicas.committed_bytes(0)[0].len() as u64;
+    replicas.cut_off(1, true).await;
+    let cut = |volume: &dyn Volume| {
+        let (log, _) = CommitLog::open(volume.directory(DIRECTORY), LogOptions::default()).unwrap();
+        assert_eq!(log.producers_end().unwrap(), Some(Offset::new(2)));
+        drop(log);
+        let file = volume.directory(DIRECTORY).open("00000000000000000000.log").unwrap();
+        file.truncate(kept_bytes).unwrap();
+    };
+    replicas.restart(0, true, cut).await;
+    elect_uncleanly(&mut replicas).await;
+    replicas
+}
+
+async fn elect_uncleanly(replicas: &mut Replicas) {
+    replicas.agree(|agreed| agreed.leader = None, &[0]).await;
+    replicas.elect(0, &[0], &[]).await;
+    replicas.agree(|agreed| agreed.unclean_epoch = Some(agreed.leader_epoch), &[0]).await;
+}
+
+#[tokio::test]
+async fn a_message_that_was_given_up_is_stored_when_it_is_sent_again() {
+    let replicas = elected_without_its_end(&FaultyVolume::new(1)).await;
+    replicas.advance(PATIENCE).await;
+    assert_eq!(publish_stamped(&replicas).await, Ok(2));
+}
+
+#[tokio::test]
+async fn a_message_that_was_given_up_never_passes_for_stored_after_a_failure_of_the_disk() {
+    let mut offline_count = 0;
+    // Each operation fails in turn.
+    for after in 0.. {
+        let disk = FaultyVolume::new(1);
+        let mut replicas = elected_without_its_end(&disk).await;
+        let failing = disk.operation_count() + after;
+        disk.fail_operation(after, ErrorKind::Other);
+        replicas.advance(PATIENCE).await;
+        if disk.operation_count() <= failing {
+            break;
+        }
+        match publish_stamped(&replicas).await {
+            Ok(offset) => assert_eq!(offset, 2, "operation {after}"),
+            Err(PublishError::Offline { .. }) => offline_count += 1,
+            Err(error) => panic!("operation {after}: {error}"),
+        }
+        replicas.restart(0, false, |_| {}).await;
+        elect_uncleanly(&mut replicas).await;
+        replicas.advance(PATIENCE).await;
+        let offset = publish_stamped(&replicas).await.unwrap();
+        assert_has_stamped_message(&replicas, offset);
+    }
+    assert!(offline_count > 0, "some of the failures stop the leader");
+}
+
+#[tokio::test]
+async fn a_leader_without_room_gives_up_its_lost_end_when_there_is_room_again() {
+    let disk = FaultyVolume::new(1);
+    let replicas = elected_without_its_end(&disk).await;
+    disk.limit_free_bytes(Some(0));
+    replicas.advance(PATIENCE).await;
+    assert!(matches!(publish_stamped(&replicas).await, Err(PublishError::Offline { .. })));
+    disk.limit_free_bytes(None);
+    for _ in 0..3 {
+        replicas.advance(PATIENCE).await;
+    }
+    assert_eq!(publish_stamped(&replicas).await, Ok(2));
+}
+
+fn assert_has_stamped_message(replicas: &Replicas, offset: u64) {
+    let (_, view) = replicas.partition(0).published_state().view();
+    let batches = view.unwrap().reader(Offset::new(offset)).read(Offset::new(offset + 1), 1024).unwrap();
+    assert!(batches[0].header().has_stamp_or_ids(batches[0].role()), "offset {offset}");
+}

@@ -8,6 +8,7 @@
 //! - No file shows the loss, and every complete replica stays away. When such a replica returns, it must keep its copy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ struct Exposed {
     /// The other replicas that have every committed record, each with a high watermark that is on its disk.
     complete: BTreeMap<u64, Offset>,
     /// The part of the log that the harmed server knew to be committed.
-    known: std::ops::Range<Offset>,
+    known: Range<Offset>,
 }
 
 /// What is planned for one run.
@@ -131,13 +132,28 @@ impl World {
         let are_all_back = self.servers.values().all(Server::serves);
         let Some(state) = self.furthest_state().filter(|_| are_all_back) else { return Ok(()) };
         for stream in state.streams().iter().filter(|stream| stream.overrides.min_isr == Some(1)) {
-            let is_waiting = |agreed: &Partition| agreed.loss.is_some() && agreed.leader.is_none();
-            for (partition, _) in stream.numbered_partitions().filter(|(_, agreed)| is_waiting(agreed)) {
-                self.count("waits that an operator ended");
-                self.elect_uncleanly(stream, partition)?;
+            for (partition, agreed) in stream.numbered_partitions() {
+                if self.waits_in_vain(PartitionKey { stream: stream.id, partition }, agreed) {
+                    self.count("waits that an operator ended");
+                    self.elect_uncleanly(stream, partition)?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Whether a partition without a leader waits for records that no other replica has completely.
+    fn waits_in_vain(&self, key: PartitionKey, agreed: &Partition) -> bool {
+        let Some(loss) = agreed.loss.as_ref().filter(|_| agreed.leader.is_none()) else { return false };
+        let mut others = agreed.replicas.iter().filter(|id| **id != loss.replica);
+        others.all(|id| self.lacks(server(id), key, &loss.offsets))
+    }
+
+    /// Whether a running replica ends before these committed offsets do, or has other records there.
+    fn lacks(&self, number: u64, key: PartitionKey, offsets: &Range<Offset>) -> bool {
+        let is_short = self.replica(number, key).is_some_and(|replica| replica.log_end() < offsets.end);
+        let mut records = self.stored(number, key, offsets.clone()).into_iter().flatten().flat_map(|found| found.seen);
+        is_short || records.any(|record| self.rules.replicas.check_read(key, record.offset, &record.value).is_err())
     }
 
     fn elect_uncleanly(&mut self, stream: &Stream, partition: PartitionId) -> Result<(), String> {

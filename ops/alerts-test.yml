@@ -119,8 +119,9 @@ tests:
             exp_annotations:
               summary: A partition waits for committed messages that a replica has lost.
               description: >-
-                a of liftbridge has lost 3 offsets, 3 to 5, of partition 2 of pay. No other replica has them. To go on
-                without them, run liftbridge-admin partitions elect pay 2 a
+                a of liftbridge has lost 3 offsets, 3 to 5, of partition 2 of pay. No running replica has supplied
+                them. Check that the partition is online on each. To take what they have and give the rest up, run
+                liftbridge-admin partitions elect pay 2 a
               runbook_url: docs/alerts.md#liftbridgemessagesmissing
 
   - name: a disk refuses messages, one is nearly full, one fills, and one is steady

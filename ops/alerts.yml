@@ -42,8 +42,9 @@ groups:
           description: >-
             {{ $labels.lost_by }} of {{ $labels.job }} has lost {{ $value }} offsets, {{ $labels.offsets }}, of partition
             {{ $labels.partition }} of {{ $labels.stream }}. {{ if $labels.waits_for }}Start {{ $labels.waits_for }} with
-            its files. To give the messages up instead,{{ else }}No other replica has them. To go on without them,{{ end }}
-            run liftbridge-admin partitions elect {{ $labels.stream }} {{ $labels.partition }} {{ $labels.lost_by }}
+            its files. To give the messages up instead,{{ else }}No running replica has supplied them. Check that the
+            partition is online on each. To take what they have and give the rest up,{{ end }} run
+            liftbridge-admin partitions elect {{ $labels.stream }} {{ $labels.partition }} {{ $labels.lost_by }}
           runbook_url: docs/alerts.md#liftbridgemessagesmissing
 
       - alert: LiftbridgeReplicasMissing

@@ -58,7 +58,11 @@ impl fmt::Display for AwaitedRecords {
         let offsets = self.offsets_text();
         write!(f, "`{lost_by}` has lost the committed offsets {offsets} of partition {partition} of `{stream}`. ")?;
         match self.awaited_servers().as_slice() {
-            [] => write!(f, "All other replicas run, and none has supplied them. To go on without these messages")?,
+            [] => write!(
+                f,
+                "The other replicas run, but none has supplied them. Check that the partition is online there, and \
+                 that they reach `{lost_by}`. To take what they have and give the rest up"
+            )?,
             servers => write!(
                 f,
                 "The partition waits for `{}`, and goes on by itself when that server is back with its files. To give \

@@ -187,7 +187,8 @@ impl fmt::Display for Wait {
                     f,
                     "the leader has lost offsets {} to {}, and serves no client while it waits for `{}`. If no replica \
                      with these offsets answers within `clustering.replica.max.lag.time`, it stops leading. Below \
-                     feature level 16 it waits on, until such a replica is back or `cluster remove` has removed the others",
+                     feature level 16 it waits on, until such a replica is back, or `cluster remove` has removed \
+                     those servers and the upgrade is final",
                     offsets.start,
                     offsets.end.previous().unwrap_or_default(),
                     silent.join("` and `")

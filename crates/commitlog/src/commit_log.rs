@@ -399,6 +399,14 @@ impl CommitLog {
         }
     }
 
+    /// [`Self::fail`] for an error of the storage. Other errors leave the log usable.
+    fn fail_if_storage(&mut self, error: AppendError) -> AppendError {
+        match error {
+            AppendError::Storage(error) => self.fail(error),
+            other => other,
+        }
+    }
+
     fn sync_directory(&mut self) -> Result<(), AppendError> {
         self.names_durable = false;
         match small_file::sync_directory(self.storage()) {

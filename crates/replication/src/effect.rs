@@ -81,6 +81,14 @@ pub enum Effect {
         /// From the first lost offset to the end of the last one.
         offsets: std::ops::Range<Offset>,
     },
+    /// A follower's log has shown the epoch of an unreadable record that stays, while the next one is given up. The
+    /// log must keep that epoch, or the follower would seem to diverge.
+    NoteEpoch {
+        /// The record.
+        offset: Offset,
+        /// Its epoch.
+        epoch: LeaderEpoch,
+    },
     /// An unclean election has decided to go on without the unreadable end of the log. At once, replace it with batches
     /// of this epoch that have no records. A replica that returns with the records then keeps them, and reports that.
     GiveUpEnd {

@@ -164,6 +164,7 @@ impl Partition {
                 | Effect::Repair { .. }
                 | Effect::ProposeInSync(_)
                 | Effect::ReportLoss { .. }
+                | Effect::NoteEpoch { .. }
                 | Effect::GiveUpEnd { .. }
                 | Effect::GiveUp { .. }
                 | Effect::GiveWay { .. } => {

@@ -4,6 +4,7 @@
 //! Before that, the index and the checkpoint of the old file are removed or lowered, durably. A crash at any point
 //! leaves the segment either as damaged as before or repaired.
 
+mod give_up;
 pub(crate) mod set_aside;
 
 use std::ops::Range;
@@ -93,10 +94,7 @@ impl CommitLog {
             self.mark_missing();
             self.mend_transactions(&whole, &good)
         });
-        result.map(|()| Repair::Whole(whole)).map_err(|error| match error {
-            AppendError::Storage(error) => self.fail(error),
-            other => other,
-        })
+        result.map(|()| Repair::Whole(whole)).map_err(|error| self.fail_if_storage(error))
     }
 
     /// Finds the batch or the damage that contains `offset` in the segment at `index`.

@@ -29,10 +29,7 @@ impl CommitLog {
             return Ok(());
         }
         let result = self.begin_at(start).and_then(|()| self.cut_transactions());
-        result.map_err(|error| match error {
-            AppendError::Storage(error) => self.fail(error),
-            other => other,
-        })
+        result.map_err(|error| self.fail_if_storage(error))
     }
 
     /// Leaves one empty segment at the log end.

@@ -48,10 +48,7 @@ impl CommitLog {
         // The checkpoint written below states that everything before the new end is durable.
         self.sync_and_trim()?;
         let result = self.cut_to(end).and_then(|()| self.cut_transactions());
-        result.map_err(|error| match error {
-            AppendError::Storage(error) => self.fail(error),
-            other => other,
-        })
+        result.map_err(|error| self.fail_if_storage(error))
     }
 
     fn cut_to(&mut self, end: Offset) -> Result<(), AppendError> {

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_commitlog::{AppendError, Batch, CommitLog, Damage, ReadError, Shortage};
+use liftbridge_commitlog::{Batch, ReadError, Shortage};
 use liftbridge_replication::{Body, BrokerLife, Effect, Event, Leader, Message};
 use liftbridge_types::{BrokerId, Offset, Timestamp};
 
@@ -207,12 +207,12 @@ impl Leading<'_> {
             return;
         }
         let route = &open.context.route;
-        match give_up(&mut open.log, &open.to_give_up) {
-            Ok(replaced) => {
+        match open.to_give_up.ranges().iter().try_for_each(|offsets| open.log.give_up(offsets.clone())) {
+            Ok(()) => {
+                let replaced = std::mem::take(&mut open.to_give_up);
                 tracing::error!(stream = %route.stream, partition = %route.partition, offsets = ?replaced.ranges(),
                     "an unclean election has given up these lost messages: readers skip their offsets");
                 open.damaged = open.damaged.without(&replaced);
-                open.to_give_up = Damage::default();
                 open.parked = false;
                 open.show_damage();
             }
@@ -272,21 +272,6 @@ impl Leading<'_> {
             None => context.request_another_leader(assignment, leaves),
         }
     }
-}
-
-/// Replaces the damage around these offsets with batches that have no records. Returns all offsets that are given up.
-fn give_up(log: &mut CommitLog, lost: &Damage) -> Result<Damage, AppendError> {
-    for offsets in lost.ranges() {
-        let mut next = offsets.start;
-        while next < offsets.end
-            && let Some(set_aside) = log.set_aside(next)?
-        {
-            next = set_aside.offsets.end;
-        }
-    }
-    let given_up = log.what_is_set_aside().ranges().iter().chain(lost.ranges()).cloned().collect();
-    log.forget_set_aside()?;
-    Ok(given_up)
 }
 
 /// Whether it is time to ask for another leader, or to ask again. If so, this counts as asking.

@@ -5,9 +5,9 @@ mod compacting;
 mod disks;
 mod failed_syncs;
 mod leadership;
-mod lost_end;
 mod rot;
 mod trimming;
+mod unclean_elections;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -380,6 +380,7 @@ impl Leading<'_> {
                     Effect::ProposeInSync(change) => self.open.context.request(MetadataChange::ChangeInSync(*change)),
                     Effect::GiveWay { to } => self.give_way(to),
                     Effect::ReportLoss { offsets } => self.report_loss(offsets),
+                    Effect::NoteEpoch { offset, epoch } => self.open.log.note_epoch_of_damaged(offset, epoch),
                     Effect::GiveUpEnd { start } => self.give_up_end(start),
                     Effect::GiveUp { offsets } => self.open.to_give_up = offsets,
                 }

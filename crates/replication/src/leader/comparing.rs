@@ -93,6 +93,9 @@ impl Leader {
             self.begin_comparing(0);
         }
         let Some(comparing) = &mut self.comparing else { return false };
+        if self.history.judge(log.tail) == Verdict::Inside {
+            self.history.learn_from(log.tail);
+        }
         comparing.answers.insert(from.clone(), log);
         match self.better_replica().cloned() {
             Some(better) => {
@@ -160,6 +163,11 @@ impl Leader {
     }
 
     fn give_up(&mut self, mut offsets: Damage, effects: &mut Vec<Effect>) {
+        for last_kept in offsets.ranges().iter().filter_map(|range| range.start.previous()) {
+            let is_damaged = self.damaged.ranges().iter().any(|damaged| damaged.contains(&last_kept));
+            let epoch = self.history.epoch_before(last_kept.next()).filter(|_| is_damaged);
+            effects.extend(epoch.map(|epoch| Effect::NoteEpoch { offset: last_kept, epoch }));
+        }
         let log_end = self.log_end();
         if let Some(start) = offsets.ranges().last().filter(|last| last.end >= log_end).map(|last| last.start) {
             offsets.truncate(start);

@@ -385,6 +385,7 @@ impl Checker {
                 | Effect::ProposeInSync(_)
                 | Effect::GiveWay { .. }
                 | Effect::ReportLoss { .. }
+                | Effect::NoteEpoch { .. }
                 | Effect::GiveUpEnd { .. }
                 | Effect::GiveUp { .. } => {}
                 Effect::AdvanceHighWatermark { end } => {

@@ -330,7 +330,11 @@ impl Node {
             }
             Effect::Repair { .. } => panic!("nothing is damaged here"),
             Effect::ProposeInSync(change) => around.out.changes.push(*change),
-            Effect::GiveWay { .. } | Effect::ReportLoss { .. } | Effect::GiveUpEnd { .. } | Effect::GiveUp { .. } => {
+            Effect::GiveWay { .. }
+            | Effect::ReportLoss { .. }
+            | Effect::NoteEpoch { .. }
+            | Effect::GiveUpEnd { .. }
+            | Effect::GiveUp { .. } => {
                 unreachable!("no files are set back or damaged here")
             }
         }

@@ -42,49 +42,33 @@ impl CommitLog {
     pub fn set_aside(&mut self, offset: Offset) -> Result<Option<SetAside>, AppendError> {
         self.check_usable()?;
         self.sync()?;
-        let segments = self.shared.segments();
-        let index = segment_for(&segments, offset).filter(|_| offset >= self.log_start());
-        let Some((index, segment)) = index.and_then(|index| Some((index, segments.get(index)?))) else {
-            return Ok(None);
-        };
+        let index = segment_for(&self.shared.segments(), offset).filter(|_| offset >= self.log_start());
+        let Some(index) = index else { return Ok(None) };
         let OffsetState::Damaged(gap) = self.look_at(index, offset)? else { return Ok(None) };
-        let result = self.save(segment, &gap).and_then(|file| {
-            let holes = self.holes(&gap);
-            let offsets = gap.start..holes.last().map_or(gap.start, |last| last.header().end_offset());
-            let mut set_aside = self.set_aside.clone();
-            set_aside.add(offsets.clone());
-            self.note_set_aside(set_aside)?;
-            self.fill(index, &gap, &holes, gap.bytes.end)?;
-            let mut left = self.noted_damage.clone();
-            left.remove(&offsets);
-            self.note_damage(&left)?;
-            Ok(Some(SetAside { offsets, file }))
-        });
-        result.map_err(|error| match error {
-            AppendError::Storage(error) => self.fail(error),
-            other => other,
-        })
+        let holes = self.holes(&gap);
+        self.replace_with_holes(index, &gap, &holes).map(Some).map_err(|error| self.fail_if_storage(error))
     }
 
-    /// Gives up the end of the log from `start` on, and keeps its offsets from being used again. Batches of `epoch`
-    /// without records take them. So another log that still has the records diverges from this one at `start`.
-    ///
-    /// # Errors
-    /// When the storage fails. The log is then read-only until it is opened again, and may end at `start`.
-    pub fn give_up_end(&mut self, start: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
-        let end = self.log_end();
-        self.truncate(start)?;
-        while self.log_end() < end {
-            let offsets = self.log_end()..end;
-            let time = Timestamp::from_nanos(self.newest_time.unwrap_or_default().as_nanos().saturating_add(1));
-            // The transactions that are open here stay open, until their coordinators say how they have ended.
-            let gap = empty_batch(&offsets, epoch, time, BatchRole::Plain);
-            self.append_batches(gap.bytes()).map_err(|error| match error {
-                AppendError::Storage(error) => self.fail(error),
-                other => other,
-            })?;
-        }
-        self.sync().map(drop)
+    /// Saves the bytes of a gap, puts these batches without records in their place, and lists them as set aside.
+    pub(super) fn replace_with_holes(
+        &mut self,
+        index: usize,
+        gap: &Gap,
+        holes: &[Batch],
+    ) -> Result<SetAside, AppendError> {
+        let offsets = gap.start..holes.last().map_or(gap.start, |last| last.header().end_offset());
+        let file = match self.shared.segments().get(index) {
+            Some(segment) => self.save(segment, gap)?,
+            None => None,
+        };
+        let mut set_aside = self.set_aside.clone();
+        set_aside.add(offsets.clone());
+        self.note_set_aside(set_aside)?;
+        self.fill(index, gap, holes, gap.bytes.end)?;
+        let mut left = self.noted_damage.clone();
+        left.remove(&offsets);
+        self.note_damage(&left)?;
+        Ok(SetAside { offsets, file })
     }
 
     /// The offsets that were set aside by any program, and that are neither repaired nor given up for good.
@@ -153,6 +137,10 @@ impl CommitLog {
             return Ok(None);
         }
         let name = format!("{}.{}.damaged", segment.log_name(), gap.start);
+        // The gap may be a hole by now, which must not replace the bytes that were saved before.
+        if self.set_aside.ranges().iter().any(|known| known.contains(&gap.start)) {
+            return Ok(self.storage().open(&name).is_ok().then_some(name));
+        }
         small_file::remove(self.storage(), &name)?;
         let into = self.storage().create(&name).map_err(|error| LogError::new("create", &name, error))?;
         let from = segment.open_file(self.storage())?;
@@ -164,7 +152,7 @@ impl CommitLog {
 
     /// Creates batches without records for the offsets of a gap, one for each leader epoch in it. A replica that copies
     /// them must arrive at the same epochs as this log.
-    fn holes(&self, gap: &Gap) -> Vec<Batch> {
+    pub(super) fn holes(&self, gap: &Gap) -> Vec<Batch> {
         let epoch_starts = self.epochs.entries().iter().map(|(_, start)| *start);
         let inside = epoch_starts.filter(|start| gap.start < *start && *start < gap.resume);
         let ends = inside.chain([gap.resume]);
@@ -189,9 +177,12 @@ impl CommitLog {
     /// A time between those of the records around the gap. There is enough room, because times grow by at least one
     /// nanosecond per offset.
     fn time_for(&self, gap: &Gap, last_offset_delta: u32) -> Timestamp {
+        let next = self.view().reader(gap.resume).read(Offset::MAX, 1).unwrap_or_default();
         let mut reader = self.view().reverse_reader(gap.start);
         loop {
             match reader.read(1) {
+                // Those records may be repaired later, and their times are unknown.
+                Err(ReadError::Damaged { .. }) if !next.is_empty() => break,
                 Err(ReadError::Damaged { .. }) => {}
                 Ok(batches) if !batches.is_empty() => {
                     let newest = batches.iter().map(|batch| batch.header().latest_time()).max().unwrap_or_default();
@@ -200,14 +191,18 @@ impl CommitLog {
                 Ok(_) | Err(_) => break,
             }
         }
-        let next = self.view().reader(gap.resume).read(Offset::MAX, 1).unwrap_or_default();
         let next = next.first().map_or(Timestamp::EPOCH, |batch| batch.header().append_time);
         Timestamp::from_nanos(next.as_nanos().saturating_sub(i64::from(last_offset_delta) + 1))
     }
 }
 
 /// A batch without records for these offsets, or for as many of them as a batch can cover.
-fn empty_batch(offsets: &Range<Offset>, leader_epoch: LeaderEpoch, append_time: Timestamp, role: BatchRole) -> Batch {
+pub(super) fn empty_batch(
+    offsets: &Range<Offset>,
+    leader_epoch: LeaderEpoch,
+    append_time: Timestamp,
+    role: BatchRole,
+) -> Batch {
     let header = BatchHeader {
         base_offset: offsets.start,
         leader_epoch,

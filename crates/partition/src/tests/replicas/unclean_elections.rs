@@ -1,8 +1,8 @@
-//! An unclean election gives up the end that the leader's log has lost.
+//! An unclean election gives up the records that the leader's log has lost.
 
 use std::io::ErrorKind;
 
-use liftbridge_commitlog::{CommitLog, LogOptions};
+use liftbridge_commitlog::{Batch, CommitLog, LogOptions, Storage};
 use liftbridge_types::Stamp;
 
 use super::*;
@@ -107,4 +107,56 @@ fn assert_has_stamped_message(replicas: &Replicas, offset: u64) {
     let (_, view) = replicas.partition(0).published_state().view();
     let batches = view.unwrap().reader(Offset::new(offset)).read(Offset::new(offset + 1), 1024).unwrap();
     assert!(batches[0].header().has_stamp_or_ids(batches[0].role()), "offset {offset}");
+}
+
+/// Replica 1 has the first four of ten messages. Replica 0 is killed, `harm` takes records from it, and it is elected.
+/// Returns the offsets of the messages that are left when the two have repaired what they can.
+async fn offsets_after_election(mut replicas: Replicas, harm: impl FnOnce(&dyn Storage)) -> Vec<u64> {
+    for number in 0..10 {
+        if number == 4 {
+            check_same(&replicas, 2, 4).await;
+            replicas.cut_off(1, true).await;
+            replicas.agree(|agreed| agreed.in_sync = vec![broker(0)], &[0, 1]).await;
+        }
+        publish(&replicas, 0, &["some value or other"]).await;
+    }
+    // In this time the replica notes what is committed.
+    replicas.advance(Duration::from_secs(1)).await;
+    replicas.restart(0, false, |volume| harm(&*volume.directory(DIRECTORY))).await;
+    elect_uncleanly(&mut replicas).await;
+    replicas.agree(|_| {}, &[0, 1]).await;
+    replicas.cut_off(1, false).await;
+    for _ in 0..3 {
+        replicas.advance(PATIENCE).await;
+    }
+    assert_eq!(replicas.partition(1).status().state, RunState::Open);
+    assert_eq!(replicas.ends(1), (10, 10), "the follower has caught up");
+    replicas.elect(1, &[1], &[0, 1]).await;
+    for _ in 0..3 {
+        replicas.advance(PATIENCE).await;
+    }
+    check_same(&replicas, 2, 10).await;
+    let headers = replicas.committed_bytes(0).into_iter().map(|bytes| *Batch::parse(&bytes).unwrap().header());
+    headers.filter(|header| header.record_count > 0).map(|header| header.base_offset.get()).collect()
+}
+
+#[tokio::test]
+async fn the_part_that_a_follower_has_of_lost_files_in_the_middle_is_kept() {
+    let replicas = replicas_with(2, |_, spec| {
+        spec.settings.min_isr = Some(1);
+        spec.settings.segment_max_bytes = 1;
+    });
+    let remove = |storage: &dyn Storage| (2..9).for_each(|base| storage.remove(&format!("{base:020}.log")).unwrap());
+    assert_eq!(offsets_after_election(replicas.await, remove).await, [0, 1, 2, 3, 9]);
+}
+
+#[tokio::test]
+async fn a_follower_supplies_its_part_although_the_leader_has_lost_the_beginning_of_their_epoch() {
+    let replicas = replicas_with(2, |_, spec| spec.settings.min_isr = Some(1));
+    let empty = |storage: &dyn Storage| {
+        storage.open("00000000000000000000.log").unwrap().truncate(0).unwrap();
+        // Only a checkpoint writes this file.
+        drop(storage.remove("leader-epochs"));
+    };
+    assert_eq!(offsets_after_election(replicas.await, empty).await, [0, 1, 2, 3]);
 }

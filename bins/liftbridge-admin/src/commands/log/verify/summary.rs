@@ -20,6 +20,7 @@ pub(super) struct Summary {
     damaged_logs: usize,
     damaged_ranges: usize,
     unread_logs: usize,
+    logs_without_producers: usize,
 }
 
 impl Summary {
@@ -30,11 +31,16 @@ impl Summary {
         self.bytes += verdict.bytes;
         self.damaged_logs += usize::from(ranges > 0);
         self.damaged_ranges += ranges;
+        self.logs_without_producers += usize::from(verdict.producers_damaged);
         if output.format() == Format::Json {
             output.json(&OfLog::new(log, &verdict))?;
             return output.flush();
         }
-        let result = if ranges == 0 { "ok".to_owned() } else { format!("damaged places: {ranges}") };
+        let result = match ranges {
+            0 if verdict.producers_damaged => "the file `producers` is damaged or lost".to_owned(),
+            0 => "ok".to_owned(),
+            _ => format!("damaged places: {ranges}"),
+        };
         let Verdict { start, end, records, bytes, .. } = verdict;
         self.rows.push(row(log, [format!("{start}..{end}"), records.to_string(), bytes.to_string(), result]));
         if ranges > 0 {
@@ -68,11 +74,14 @@ impl Summary {
         let mut parts = vec![table(&COLUMNS, self.rows.iter().cloned())];
         parts.extend(self.details.iter().cloned());
         let mut result = match self.damaged_logs {
-            0 if self.unread_logs == 0 => "every checksum is right".to_owned(),
+            0 if self.unread_logs == 0 && self.logs_without_producers == 0 => "every checksum is right".to_owned(),
             damaged => format!("damaged logs: {damaged}, damaged places: {}", self.damaged_ranges),
         };
         if self.unread_logs > 0 {
             result += &format!(", logs that cannot be read: {}", self.unread_logs);
+        }
+        if self.logs_without_producers > 0 {
+            result += &format!(", damaged or lost files `producers`: {}", self.logs_without_producers);
         }
         let in_use =
             if self.is_in_use { "a server is using this directory: this is how it was at one moment\n" } else { "" };
@@ -101,5 +110,16 @@ mod tests {
         assert_eq!(rows[1..3], ["(metadata) - 0..40 39 0 ok", "orders-eu 3 0..40 39 0 damaged places: 1"]);
         assert!(text.contains("partition 3 of stream `orders-eu`, in `d`") && text.contains("GOOD AGAIN AT"), "{text}");
         assert!(text.ends_with("2 logs, 78 records, 0 bytes: damaged logs: 1, damaged places: 1"), "{text}");
+    }
+
+    #[test]
+    fn a_lost_file_of_producers_is_named_in_its_line_and_in_the_total() {
+        let mut summary = Summary::default();
+        let log = FoundLog { directory: "d".into(), name: LogName::Metadata };
+        let verdict = Verdict { producers_damaged: true, ..Verdict::default() };
+        summary.add(&log, verdict, &mut Output::new(Format::Table)).unwrap();
+        let text = summary.text();
+        assert!(text.contains("the file `producers` is damaged or lost"), "{text}");
+        assert!(text.ends_with("damaged places: 0, damaged or lost files `producers`: 1"), "{text}");
     }
 }

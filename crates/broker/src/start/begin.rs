@@ -9,12 +9,13 @@
 //!    agree.
 //! 5. Open the partitions that this broker keeps, in the state that was committed at one index.
 //! 6. Carry out what is committed after that index. Send heartbeats, and wait until the controller has heard the
-//!    first: a client that learns that this server is ready may rely on it for a new stream.
+//!    first: a client that learns that this server is ready may rely on it for a new stream. A new server also waits
+//!    a moment for the other founders.
 //! 7. Create the servers' own streams, if this server is the controller and they do not exist.
 //!
 //! From the fourth step on, the node can be asked what it knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
@@ -61,6 +62,9 @@ use crate::streams::{ACTIVITY, CURSORS, LateRelay, LocalReplicas, is_reserved};
 /// a cluster of a hundred thousand partitions, while this server opens its own. Each waiting event takes a few
 /// hundred bytes. An empty queue takes none.
 const DECISIONS_WAITING_MAX: usize = 262_144;
+/// How long a new server waits for the other servers that its cluster is founded with. Those that run ask to join every
+/// second, and the cluster must also come up if one of them does not run.
+const FOUNDERS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The opened metadata.
 struct Opened {
@@ -223,6 +227,9 @@ impl Start {
             tokio::spawn(carry_out_requests(Arc::downgrade(&node.replicas), requests));
         }
         tokio::spawn(send_heartbeats(Arc::downgrade(&node.replicas), config.cluster.session_timeout(), question));
+        if identity.presence == Presence::Nothing {
+            wait_for_founders(&node, &config.cluster.founders).await;
+        }
         be_heard_of(&node, config.cluster.voters_max, config.cluster.session_timeout()).await;
         keep_own_streams(&node, &config).await;
         crate::archive::begin(&node);
@@ -348,10 +355,31 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
 /// `patience` at most, because the controller may be gone at the moment. So once a server has started, the cluster
 /// can usually lose another one.
 async fn be_heard_of(node: &Node, voters_max: Option<usize>, patience: Duration) {
+    let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
+    let is_unheard = || (is_fenced() || is_to_vote(node, voters_max)) && !node.member.standing.borrow().alone;
+    wait_while(node, is_unheard, patience).await;
+}
+
+/// Waits for the other servers of a new cluster. A stream that is created without them would get fewer replicas than
+/// its creator expects.
+async fn wait_for_founders(node: &Node, founders: &BTreeSet<BrokerId>) {
+    let is_missing = |id: &BrokerId| !node.member.metadata.state().brokers().is_serving(id);
+    wait_while(node, || founders.iter().any(is_missing), FOUNDERS_PATIENCE).await;
+    let missing = Vec::from_iter(founders.iter().filter(|id| is_missing(id)).map(BrokerId::as_str));
+    if !missing.is_empty() {
+        tracing::warn!(
+            ?missing,
+            "these servers of `clustering.raft.bootstrap.peers` have not joined yet: streams \
+            that are created now get no replica on them"
+        );
+    }
+}
+
+/// Returns when a change of the metadata has ended the condition, or after `patience`.
+async fn wait_while(node: &Node, condition: impl Fn() -> bool, patience: Duration) {
     let end = Instant::now() + patience;
     let mut carried_out = node.member.agreement.carried_out();
-    let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
-    while (is_fenced() || is_to_vote(node, voters_max)) && !node.member.standing.borrow().alone {
+    while condition() {
         match tokio::time::timeout_at(end, node.member.agreement.carried_out_after(carried_out)).await {
             Ok(Some(index)) => carried_out = index,
             Ok(None) | Err(_) => return,

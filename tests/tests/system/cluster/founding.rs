@@ -60,8 +60,25 @@ async fn named_founders_make_one_cluster_of_one_file_for_all_as_soon_as_most_of_
     let three = Three::new();
     let (b, _a) = tokio::join!(three.start("b"), three.start("a"));
     assert_eq!(members(&b, 2).await, ["a", "b"]);
+    let warning = within("a warning", b.stderr().line_with("have not joined yet")).await;
+    assert!(warning.is_some_and(|line| line.contains(r#"["c"]"#)), "{}", b.stderr().so_far());
     let c = three.start("c").await;
     assert_eq!(members(&c, 3).await, ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn a_server_of_a_new_cluster_waits_for_the_other_founders_or_says_that_they_are_missing() {
+    let three = Three::new();
+    let known_at_start = async |id| {
+        let server = three.start(id).await;
+        let told = metadata(&mut connect(&server).await).await.expect("metadata");
+        // On a busy machine the others may take too long.
+        if told.brokers.len() < 3 {
+            within("a warning", server.stderr().line_with("have not joined yet")).await.expect("the server runs");
+        }
+        server
+    };
+    let _servers = tokio::join!(known_at_start("a"), known_at_start("b"), known_at_start("c"));
 }
 
 #[tokio::test]

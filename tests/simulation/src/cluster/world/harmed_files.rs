@@ -24,6 +24,7 @@ use crate::cluster::replica::{Replica, is_irreconcilable};
 use crate::cluster::server::Server;
 use crate::cluster::settings::LAG_MAX;
 use crate::cluster::words::{PartitionKey, broker, server};
+use crate::read_back::Seen;
 
 /// How long messages are published that the older files do not have.
 const PUBLISHING: Duration = Duration::from_secs(1);
@@ -149,11 +150,12 @@ impl World {
         others.all(|id| self.lacks(server(id), key, &loss.offsets))
     }
 
-    /// Whether a running replica ends before these committed offsets do, or has other records there.
+    /// Whether a running replica ends before these committed offsets do, or has damage or other records there.
     fn lacks(&self, number: u64, key: PartitionKey, offsets: &Range<Offset>) -> bool {
         let is_short = self.replica(number, key).is_some_and(|replica| replica.log_end() < offsets.end);
-        let mut records = self.stored(number, key, offsets.clone()).into_iter().flatten().flat_map(|found| found.seen);
-        is_short || records.any(|record| self.rules.replicas.check_read(key, record.offset, &record.value).is_err())
+        let Ok(Some(found)) = self.stored(number, key, offsets.clone()) else { return is_short };
+        let is_other = |record: &Seen| self.rules.replicas.check_read(key, record.offset, &record.value).is_err();
+        is_short || !found.damaged.is_empty() || found.seen.iter().any(is_other)
     }
 
     fn elect_uncleanly(&mut self, stream: &Stream, partition: PartitionId) -> Result<(), String> {

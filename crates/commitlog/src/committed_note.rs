@@ -64,6 +64,11 @@ pub(crate) fn write(
     written.map_err(|error| LogError::new("write", COMMITTED_END, error))
 }
 
+/// Replaces all notes with this one. It is durable once the directory is synced.
+pub(crate) fn replace(storage: &dyn Storage, note: Note) -> Result<(), LogError> {
+    small_file::replace(storage, COMMITTED_END, &encode(note))
+}
+
 /// The notes that are intact. `None` if there is no file of notes.
 pub(crate) fn read(storage: &dyn Storage) -> Result<Option<Vec<Note>>, LogError> {
     let content = small_file::read(storage, COMMITTED_END, FILE_BYTES_MAX)?;

@@ -164,7 +164,7 @@ impl Leader {
 
     fn give_up(&mut self, mut offsets: Damage, effects: &mut Vec<Effect>) {
         for last_kept in offsets.ranges().iter().filter_map(|range| range.start.previous()) {
-            let is_damaged = self.damaged.ranges().iter().any(|damaged| damaged.contains(&last_kept));
+            let is_damaged = self.damaged.at(last_kept).is_some();
             let epoch = self.history.epoch_before(last_kept.next()).filter(|_| is_damaged);
             effects.extend(epoch.map(|epoch| Effect::NoteEpoch { offset: last_kept, epoch }));
         }

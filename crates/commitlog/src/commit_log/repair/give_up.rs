@@ -9,6 +9,7 @@ use super::set_aside::empty_batch;
 use super::{Gap, OffsetState};
 use crate::batch::BatchRole;
 use crate::commit_log::CommitLog;
+use crate::committed_note::{self, Note};
 use crate::error::AppendError;
 use crate::shared::segment_for;
 
@@ -22,6 +23,7 @@ impl CommitLog {
     pub fn give_up(&mut self, offsets: Range<Offset>) -> Result<(), AppendError> {
         self.check_usable()?;
         self.sync()?;
+        self.store_epochs()?;
         let end = offsets.end.min(self.log_end());
         let mut next = offsets.start.max(self.log_start());
         while next < end
@@ -64,9 +66,18 @@ impl CommitLog {
     /// without records take them. So another log that still has the records diverges from this one at `start`.
     ///
     /// # Errors
-    /// When the storage fails. The log is then read-only until it is opened again, and may end at `start`.
+    /// When the storage fails. The log must then be opened again. Its end is either given up or still damaged.
     pub fn give_up_end(&mut self, start: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
+        self.check_usable()?;
         let end = self.log_end();
+        self.store_epochs()?;
+        // Between the truncation and the sync, only this note shows that the offsets were given out.
+        let note = Note { end, epoch: self.epochs.newest().unwrap_or_default(), is_synced: true };
+        committed_note::replace(self.storage(), note)?;
+        self.sync_directory()?;
+        // A truncation of committed records would remove the note, and so would a checkpoint that knows of it.
+        self.high_watermark = self.high_watermark.min(start);
+        self.has_committed_notes = false;
         self.truncate(start)?;
         while self.log_end() < end {
             let offsets = self.log_end()..end;
@@ -75,7 +86,9 @@ impl CommitLog {
             let gap = empty_batch(&offsets, epoch, time, BatchRole::Plain);
             self.append_batches(gap.bytes()).map_err(|error| self.fail_if_storage(error))?;
         }
-        self.sync().map(drop)
+        self.has_committed_notes = true;
+        self.checkpoint(self.high_watermark)?;
+        self.sync_directory()
     }
 }
 
@@ -106,6 +119,32 @@ mod tests {
         volume.directory("log").remove(&name).unwrap();
         crate::small_file::sync_directory(&*volume.directory("log")).unwrap();
         batches
+    }
+
+    #[test]
+    fn no_power_cut_while_the_end_is_given_up_lets_its_offsets_be_used_again() {
+        for after in 0.. {
+            let volume = FaultyVolume::new(after);
+            let mut log = open(&volume);
+            append_synced(&mut log, 25);
+            log.park(Offset::new(25)).unwrap();
+            let newest = log.shared.segments().last().unwrap().log_name().to_owned();
+            drop(log);
+            volume.directory("log").open(&newest).unwrap().truncate(0).unwrap();
+            let mut log = open(&volume);
+            let (_, lost) = survey(&log);
+            volume.cut_power(Some(after));
+            let is_done = log.give_up_end(Offset::new(lost[1]), LeaderEpoch::new(99)).is_ok();
+            drop(log);
+            volume.crash();
+            let log = open(&volume);
+            assert_eq!(log.log_end(), Offset::new(25), "operation {after}");
+            let (_, damaged) = survey(&log);
+            assert!(damaged == lost[..1] || damaged == lost && !is_done, "operation {after}: {damaged:?}");
+            if is_done {
+                break;
+            }
+        }
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl CommitLog {
         }
         let name = format!("{}.{}.damaged", segment.log_name(), gap.start);
         // The gap may be a hole by now, which must not replace the bytes that were saved before.
-        if self.set_aside.ranges().iter().any(|known| known.contains(&gap.start)) {
+        if self.set_aside.at(gap.start).is_some() {
             return Ok(self.storage().open(&name).is_ok().then_some(name));
         }
         small_file::remove(self.storage(), &name)?;

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_commitlog::{Batch, ReadError, Shortage};
+use liftbridge_commitlog::{AppendError, Batch, Damage, ReadError, Shortage};
 use liftbridge_replication::{Body, BrokerLife, Effect, Event, Leader, Message};
 use liftbridge_types::{BrokerId, Offset, Timestamp};
 
@@ -178,46 +178,38 @@ impl Leading<'_> {
         self.move_leader_to_healthier();
     }
 
-    /// Gives up the lost end of the log after an unclean election. If that fails, the partition goes offline: it
-    /// would take lost messages for stored when they are sent again. The next opening finds the loss again.
+    /// Gives up the lost end of the log after an unclean election.
     pub(crate) fn give_up_end(&mut self, start: Offset) {
-        let open = &mut *self.open;
-        let end = open.log.log_end();
-        open.parked = false;
-        let outcome = open.give_up_end(start, self.leader.assignment().leader_epoch);
-        open.show_damage();
-        open.context.published_state.show_committed(&mut open.log, self.leader.high_watermark());
-        let route = &open.context.route;
+        let lost = Damage::from_iter([start..self.open.log.log_end()]);
+        let outcome = self.open.give_up_end(start, self.leader.assignment().leader_epoch);
+        self.open.context.published_state.show_committed(&mut self.open.log, self.leader.high_watermark());
+        self.after_giving_up(&lost, outcome);
+    }
+
+    /// Replaces the other lost records that an unclean election has given up.
+    fn give_up_after_unclean_election(&mut self) {
+        let lost = std::mem::take(&mut self.open.to_give_up);
+        if !lost.is_empty() && self.open.failure.is_none() {
+            let outcome = self.open.give_up(&lost);
+            self.after_giving_up(&lost, outcome);
+        }
+    }
+
+    /// After a failure the partition goes offline: it would take lost messages for stored when they are sent again. The
+    /// next opening finds the loss again.
+    fn after_giving_up(&mut self, lost: &Damage, outcome: Result<(), AppendError>) {
+        self.open.parked = false;
+        self.open.show_damage();
+        let route = &self.open.context.route;
         match outcome {
-            Ok(()) => tracing::error!(stream = %route.stream, partition = %route.partition, %start, %end,
+            Ok(()) => tracing::error!(stream = %route.stream, partition = %route.partition, offsets = ?lost.ranges(),
                 "an unclean election has given up these lost messages: readers skip their offsets"),
             Err(error) => {
                 let failure = LogFailed::of(error);
                 let cause = PublishError::WentOffline { reason: failure.reason.clone() };
-                open.failure = Some(failure);
+                self.open.failure = Some(failure);
                 self.step_alone(Event::Resigned, Some(&cause));
             }
-        }
-    }
-
-    /// Replaces the other lost records that an unclean election has given up. After a failure it tries again later.
-    fn give_up_after_unclean_election(&mut self) {
-        let open = &mut *self.open;
-        if open.to_give_up.is_empty() {
-            return;
-        }
-        let route = &open.context.route;
-        match open.to_give_up.ranges().iter().try_for_each(|offsets| open.log.give_up(offsets.clone())) {
-            Ok(()) => {
-                let replaced = std::mem::take(&mut open.to_give_up);
-                tracing::error!(stream = %route.stream, partition = %route.partition, offsets = ?replaced.ranges(),
-                    "an unclean election has given up these lost messages: readers skip their offsets");
-                open.damaged = open.damaged.without(&replaced);
-                open.parked = false;
-                open.show_damage();
-            }
-            Err(error) => tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
-                "could not yet give up the lost messages after an unclean election"),
         }
     }
 

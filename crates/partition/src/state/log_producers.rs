@@ -259,6 +259,21 @@ impl LogProducers {
         Ok(())
     }
 
+    /// Forgets the ids of messages that are given up, so that they can be published again.
+    pub(crate) fn forget_lost_ids(
+        &mut self,
+        lost: &Damage,
+        log: &mut CommitLog,
+        damaged: &mut Damage,
+    ) -> Result<(), AppendError> {
+        if !self.may_have_any() {
+            return Ok(());
+        }
+        self.load(log, damaged)?.with(|state| state.ids.forget_lost(lost));
+        let stored_end = self.file_end.filter(|end| lost.first().is_some_and(|first| first.start < *end));
+        stored_end.map_or(Ok(()), |end| self.write(log, end))
+    }
+
     /// Forgets the ids before `start`, because a user has had their messages removed.
     pub(crate) fn forget_ids_before(&mut self, start: Offset) {
         self.ids_start = start;

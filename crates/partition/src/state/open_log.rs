@@ -37,7 +37,8 @@ pub(crate) struct OpenLog {
     pub(crate) damaged: Damage,
     /// The part of `damaged` that this leader has to give up after an unclean election.
     pub(crate) to_give_up: Damage,
-    /// Why the leader has resigned and must not use the log any more. The turn then takes the partition offline.
+    /// Why the leader has resigned and must not use the log any more. The partition goes offline at the end of the
+    /// cycle, or else of the event.
     pub(crate) failure: Option<LogFailed>,
     /// This log's share of the memory for the tails of all logs.
     pub(crate) tail: TailShare,
@@ -140,6 +141,14 @@ impl OpenLog {
         self.producers.forget_from(start, &mut self.log, &mut self.damaged)?;
         self.log.give_up_end(start, epoch)?;
         self.damaged.truncate(start);
+        Ok(())
+    }
+
+    /// See [`CommitLog::give_up`]. The ids of the lost records are forgotten first, as in [`Self::give_up_end`].
+    pub(crate) fn give_up(&mut self, lost: &Damage) -> Result<(), AppendError> {
+        self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)?;
+        lost.ranges().iter().try_for_each(|offsets| self.log.give_up(offsets.clone()))?;
+        self.damaged = self.damaged.without(lost);
         Ok(())
     }
 

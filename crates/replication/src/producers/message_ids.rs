@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use hashbrown::HashTable;
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::{Damage, Offset, Timestamp};
 use ring::digest::{SHA256, digest};
 
 use crate::producers::StoredBatch;
@@ -100,6 +100,13 @@ impl MessageIds {
     /// Forgets the ids of the messages before `start`.
     pub fn forget_before(&mut self, start: Offset) {
         self.forget_while(|id| id.offset < start);
+    }
+
+    /// Forgets the ids of messages that are lost.
+    pub fn forget_lost(&mut self, lost: &Damage) {
+        self.index.clear();
+        let ids = std::mem::take(&mut self.queue);
+        ids.into_iter().filter(|id| lost.at(id.offset).is_none()).for_each(|id| self.push(id));
     }
 
     pub(super) fn offset_of(&self, hash: IdHash, now: Timestamp, window: Duration) -> Option<Offset> {

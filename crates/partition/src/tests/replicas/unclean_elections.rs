@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use liftbridge_commitlog::{Batch, CommitLog, LogOptions, Storage};
-use liftbridge_types::Stamp;
+use liftbridge_types::{Header, MESSAGE_ID_HEADER, Stamp};
 
 use super::*;
 use crate::requests::Publish;
@@ -84,7 +84,7 @@ async fn a_message_that_was_given_up_never_passes_for_stored_after_a_failure_of_
         elect_uncleanly(&mut replicas).await;
         replicas.advance(PATIENCE).await;
         let offset = publish_stamped(&replicas).await.unwrap();
-        assert_has_stamped_message(&replicas, offset);
+        assert_eq!(offset, 2, "operation {after}");
     }
     assert!(offline_count > 0, "some of the failures stop the leader");
 }
@@ -101,12 +101,6 @@ async fn a_leader_without_room_gives_up_its_lost_end_when_there_is_room_again() 
         replicas.advance(PATIENCE).await;
     }
     assert_eq!(publish_stamped(&replicas).await, Ok(2));
-}
-
-fn assert_has_stamped_message(replicas: &Replicas, offset: u64) {
-    let (_, view) = replicas.partition(0).published_state().view();
-    let batches = view.unwrap().reader(Offset::new(offset)).read(Offset::new(offset + 1), 1024).unwrap();
-    assert!(batches[0].header().has_stamp_or_ids(batches[0].role()), "offset {offset}");
 }
 
 /// Replica 1 has the first four of ten messages. Replica 0 is killed, `harm` takes records from it, and it is elected.
@@ -159,4 +153,38 @@ async fn a_follower_supplies_its_part_although_the_leader_has_lost_the_beginning
         drop(storage.remove("leader-epochs"));
     };
     assert_eq!(offsets_after_election(replicas.await, empty).await, [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_message_that_was_given_up_in_the_middle_can_be_published_again_with_its_id() {
+    let mut replicas = replicas_with(2, |config, spec| {
+        config.log_options.checkpoint_interval_bytes = 1;
+        spec.settings.min_isr = Some(1);
+        spec.settings.segment_max_bytes = 1;
+    })
+    .await;
+    replicas.cut_off(1, true).await;
+    replicas.agree(|agreed| agreed.in_sync = vec![broker(0)], &[0]).await;
+    for (offset, id) in (0..).zip(["first", "lost", "last"]) {
+        assert_eq!(publish_with_id(&replicas, id).await, offset);
+    }
+    let remove = |volume: &dyn Volume| volume.directory(DIRECTORY).remove("00000000000000000001.log").unwrap();
+    replicas.restart(0, true, remove).await;
+    elect_uncleanly(&mut replicas).await;
+    replicas.advance(PATIENCE).await;
+    // The ids are read from the files again.
+    replicas.partition(0).pause().await;
+    replicas.partition(0).resume().await;
+    for (offset, id) in [(0, "first"), (3, "lost"), (2, "last")] {
+        assert_eq!(publish_with_id(&replicas, id).await, offset, "{id}");
+    }
+}
+
+async fn publish_with_id(replicas: &Replicas, id: &'static str) -> u64 {
+    replicas.partition(0).context.server.agreed_producers.write().compares_ids = true;
+    let mut publish = request(b"value");
+    publish.message.headers.push(Header { name: MESSAGE_ID_HEADER.into(), value: id.into() });
+    let answer = replicas.partition(0).post_all(vec![publish]).remove(0);
+    replicas.settle().await;
+    answer.await.unwrap().unwrap().offset.get()
 }

@@ -127,7 +127,8 @@ def check_query(page, expression, template):
             for wanted in text.split("|") if "~" in operator else [re.escape(text)]:
                 assert any(re.fullmatch(wanted, value) for value in values), f"`{name}` has no {label} `{wanted}`"
     grouped = re.findall(r"\w+", " ".join(re.findall(r"\bby \(([^)]*)\)", expression)))
-    shown = re.findall(r"\{\{ ?(?:\$labels\.)?(\w+) ?\}\}", template)
+    # Alerts write `$labels.name`, also in conditions. Grafana writes `{{name}}`, like the keywords of a condition.
+    shown = re.findall(r"\$labels\.(\w+)", template) + re.findall(r"\{\{ ?(?!(?:else|end)\b)(\w+) ?\}\}", template)
     assert set(grouped) <= known and set(shown) <= (set(grouped) or known), expression
 
 

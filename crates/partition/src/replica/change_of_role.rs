@@ -2,7 +2,7 @@
 
 use liftbridge_commitlog::Shortage;
 use liftbridge_replication::{Assignment, BrokerLife, Event, Role};
-use liftbridge_types::{BrokerIncarnation, Damage};
+use liftbridge_types::BrokerIncarnation;
 
 use crate::errors::PublishError;
 use crate::housekeeping::begin_at;
@@ -59,7 +59,6 @@ impl Turn<'_> {
         // Another leader may commit these batches. Their times would include the time in which this broker did not
         // lead.
         replica.open.commit_times = CommitTimes::default();
-        replica.open.to_give_up = Damage::default();
         self.context.published_state.show_leading(None);
         if replica.open.has_unsynced()
             && let Err(error) = replica.open.sync()

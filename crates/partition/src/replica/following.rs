@@ -22,8 +22,10 @@
 //! while the leader goes on. So from the third such batch in a turn on, it does not sync. It notes instead that
 //! claims are not true here, until they are again.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use liftbridge_commitlog::{AppendError, BatchHeader, BatchRole, Damage, Repair, SyncPolicy};
+use liftbridge_commitlog::{AppendError, Batch, BatchHeader, BatchRole, Damage, Repair, SyncPolicy};
 use liftbridge_replication::{Body, Follower, FollowerEffect, FollowerEvent, FollowerFault, Message};
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, TraceContext};
 
@@ -334,7 +336,9 @@ impl Following<'_> {
         // latter separately.
         let Some(damaged) = self.open.damaged.at(start).cloned() else { return Ok(()) };
         let mut is_more_whole = false;
-        match self.open.log.repair(start..damaged.end, batches) {
+        let offsets = start..damaged.end;
+        let prepared = self.open.forget_lost_ids(&without_records(batches, &offsets));
+        match prepared.and_then(|()| self.open.log.repair(offsets, batches)) {
             Ok(Repair::Wider(wider)) => {
                 self.open.damaged.add(wider);
             }
@@ -396,6 +400,13 @@ fn report(context: &PartitionContext, follower: &mut Follower, event: FollowerEv
     let mut effects = Vec::new();
     follower.step(event, &mut effects);
     context.send_messages(effects);
+}
+
+/// The part of `offsets` for which the leader has sent batches without records. It may have given those messages up.
+fn without_records(batches: &[Bytes], offsets: &Range<Offset>) -> Damage {
+    let headers = batches.iter().filter_map(|batch| Batch::parse(batch).ok()).map(|batch| *batch.header());
+    let empty = headers.filter(|header| header.record_count == 0);
+    empty.map(|header| header.base_offset.max(offsets.start)..header.end_offset().min(offsets.end)).collect()
 }
 
 /// Reports a batch that does not continue this log.

@@ -167,7 +167,6 @@ impl Leading<'_> {
     /// Deals with records that cannot be read here: asks for a leader that can read some of them, or gives up those
     /// that no replica has.
     pub(crate) fn handle_damage(&mut self) {
-        self.give_up_after_unclean_election();
         self.give_up_lost();
         if *self.leader.unreadable() != self.open.damaged {
             let (now, damaged) = (self.now(), self.open.damaged.clone());
@@ -187,11 +186,11 @@ impl Leading<'_> {
     }
 
     /// Replaces the other lost records that an unclean election has given up.
-    fn give_up_after_unclean_election(&mut self) {
-        let lost = std::mem::take(&mut self.open.to_give_up);
-        if !lost.is_empty() && self.open.failure.is_none() {
-            let outcome = self.open.give_up(&lost);
-            self.after_giving_up(&lost, outcome);
+    pub(crate) fn give_up(&mut self, lost: &Damage) {
+        if self.open.failure.is_none() {
+            let outcome = self.open.give_up(lost);
+            self.after_giving_up(lost, outcome);
+            self.step_alone(Event::Damaged(self.open.damaged.clone()), None);
         }
     }
 
@@ -220,8 +219,9 @@ impl Leading<'_> {
         if lost.is_empty() || !leader.is_lost(&lost) {
             return;
         }
+        let outcome = open.forget_lost_ids(&lost).and_then(|()| Ok(open.log.forget_set_aside()?));
         let route = &open.context.route;
-        match open.log.forget_set_aside() {
+        match outcome {
             Ok(()) => {
                 tracing::warn!(stream = %route.stream, partition = %route.partition, offsets = ?lost.ranges(),
                     "damaged messages that were set aside are given up: no replica has them");

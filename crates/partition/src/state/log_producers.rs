@@ -266,7 +266,7 @@ impl LogProducers {
         log: &mut CommitLog,
         damaged: &mut Damage,
     ) -> Result<(), AppendError> {
-        if !self.may_have_any() {
+        if lost.is_empty() || !self.may_have_any() {
             return Ok(());
         }
         self.load(log, damaged)?.with(|state| state.ids.forget_lost(lost));

@@ -35,8 +35,6 @@ pub(crate) struct OpenLog {
     pub(crate) sync_time: Duration,
     /// Offsets that were durable and cannot be read any more. A follower fetches them from its leader.
     pub(crate) damaged: Damage,
-    /// The part of `damaged` that this leader has to give up after an unclean election.
-    pub(crate) to_give_up: Damage,
     /// Why the leader has resigned and must not use the log any more. The partition goes offline at the end of the
     /// cycle, or else of the event.
     pub(crate) failure: Option<LogFailed>,
@@ -75,7 +73,6 @@ impl OpenLog {
             sync_under_way: None,
             sync_time: Duration::ZERO,
             damaged,
-            to_give_up: Damage::default(),
             failure: None,
             tail,
             claims_settled: 0,
@@ -146,10 +143,15 @@ impl OpenLog {
 
     /// See [`CommitLog::give_up`]. The ids of the lost records are forgotten first, as in [`Self::give_up_end`].
     pub(crate) fn give_up(&mut self, lost: &Damage) -> Result<(), AppendError> {
-        self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)?;
+        self.forget_lost_ids(lost)?;
         lost.ranges().iter().try_for_each(|offsets| self.log.give_up(offsets.clone()))?;
         self.damaged = self.damaged.without(lost);
         Ok(())
+    }
+
+    /// Call this before messages are given up, so that they can be published again with their ids.
+    pub(crate) fn forget_lost_ids(&mut self, lost: &Damage) -> Result<(), AppendError> {
+        self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)
     }
 
     /// Stores the producers and message ids before `committed`, so that they outlast their batches.

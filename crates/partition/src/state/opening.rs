@@ -110,7 +110,11 @@ impl LogOpening<'_> {
                 NotOpened::Failed(self.context.in_place(&error))
             }
         })?;
-        self.settle_set_aside(&mut log, &mut report)?;
+        // Another replica may have the records that an operator has set aside here. So they count as damaged.
+        if self.metadata.is_replicated() {
+            log.miss_set_aside();
+            report.damaged.extend_from_slice(log.what_is_set_aside().ranges());
+        }
         self.log_recovery(&report);
         log.claim_only_committed();
         context.compare_clock(&mut log);
@@ -121,6 +125,9 @@ impl LogOpening<'_> {
         // Damage that this finds is found again when the state is needed.
         let mut damaged = Damage::default();
         let mut producers = self.open_producers(&mut log, &mut damaged)?;
+        if !self.metadata.is_replicated() {
+            self.tolerate_shortage(give_up_set_aside(&mut log, &mut producers, &mut damaged))?;
+        }
         let start = self.metadata.start_min(context, log.log_end());
         self.tolerate_shortage(begin_at(&mut log, (&mut producers, &mut damaged), start))?;
         Ok((log, producers, report))
@@ -139,18 +146,6 @@ impl LogOpening<'_> {
             }
             _ => NotOpened::Failed(self.context.in_place(&error)),
         })
-    }
-
-    /// An operator may have set damaged records aside in the files of a stopped server. Another replica may have
-    /// them whole: then they count as damaged here, and are repaired like other damage. Without another replica
-    /// they are given up.
-    fn settle_set_aside(&self, log: &mut CommitLog, report: &mut RecoveryReport) -> Result<(), NotOpened> {
-        if self.metadata.is_replicated() {
-            log.miss_set_aside();
-            report.damaged.extend_from_slice(log.what_is_set_aside().ranges());
-            return Ok(());
-        }
-        self.tolerate_shortage(log.forget_set_aside().map_err(AppendError::from))
     }
 
     /// A shortage that keeps a log from storing records must not keep it from being read.
@@ -177,4 +172,14 @@ impl LogOpening<'_> {
                 "stored messages are damaged: these offsets cannot be read, everything else is served");
         }
     }
+}
+
+/// Gives up the damaged records that an operator has set aside in the files of a partition's only replica.
+fn give_up_set_aside(
+    log: &mut CommitLog,
+    producers: &mut LogProducers,
+    damaged: &mut Damage,
+) -> Result<(), AppendError> {
+    producers.forget_lost_ids(&log.what_is_set_aside().clone(), log, damaged)?;
+    Ok(log.forget_set_aside()?)
 }

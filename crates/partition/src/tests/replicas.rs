@@ -5,6 +5,7 @@ mod compacting;
 mod disks;
 mod failed_syncs;
 mod leadership;
+mod lost_ids;
 mod rot;
 mod trimming;
 mod unclean_elections;

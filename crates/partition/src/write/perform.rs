@@ -382,7 +382,7 @@ impl Leading<'_> {
                     Effect::ReportLoss { offsets } => self.report_loss(offsets),
                     Effect::NoteEpoch { offset, epoch } => self.open.log.note_epoch_of_damaged(offset, epoch),
                     Effect::GiveUpEnd { start } => self.give_up_end(start),
-                    Effect::GiveUp { offsets } => self.open.to_give_up = offsets,
+                    Effect::GiveUp { offsets } => self.give_up(&offsets),
                 }
             }
             if pushes.is_empty() {

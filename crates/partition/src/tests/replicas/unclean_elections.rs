@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use liftbridge_commitlog::{Batch, CommitLog, LogOptions, Storage};
-use liftbridge_types::{Header, MESSAGE_ID_HEADER, Stamp};
+use liftbridge_types::Stamp;
 
 use super::*;
 use crate::requests::Publish;
@@ -11,7 +11,7 @@ use crate::testing::request;
 
 const DIRECTORY: &str = "streams/orders/0";
 /// Longer than a leader waits for other replicas after an unclean election.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Sends the first message of one producer to replica 0. Returns its offset.
 async fn publish_stamped(replicas: &Replicas) -> Result<u64, PublishError> {
@@ -49,7 +49,7 @@ async fn elected_without_its_end(disk: &FaultyVolume) -> Replicas {
     replicas
 }
 
-async fn elect_uncleanly(replicas: &mut Replicas) {
+pub(super) async fn elect_uncleanly(replicas: &mut Replicas) {
     replicas.agree(|agreed| agreed.leader = None, &[0]).await;
     replicas.elect(0, &[0], &[]).await;
     replicas.agree(|agreed| agreed.unclean_epoch = Some(agreed.leader_epoch), &[0]).await;
@@ -153,38 +153,4 @@ async fn a_follower_supplies_its_part_although_the_leader_has_lost_the_beginning
         drop(storage.remove("leader-epochs"));
     };
     assert_eq!(offsets_after_election(replicas.await, empty).await, [0, 1, 2, 3]);
-}
-
-#[tokio::test]
-async fn a_message_that_was_given_up_in_the_middle_can_be_published_again_with_its_id() {
-    let mut replicas = replicas_with(2, |config, spec| {
-        config.log_options.checkpoint_interval_bytes = 1;
-        spec.settings.min_isr = Some(1);
-        spec.settings.segment_max_bytes = 1;
-    })
-    .await;
-    replicas.cut_off(1, true).await;
-    replicas.agree(|agreed| agreed.in_sync = vec![broker(0)], &[0]).await;
-    for (offset, id) in (0..).zip(["first", "lost", "last"]) {
-        assert_eq!(publish_with_id(&replicas, id).await, offset);
-    }
-    let remove = |volume: &dyn Volume| volume.directory(DIRECTORY).remove("00000000000000000001.log").unwrap();
-    replicas.restart(0, true, remove).await;
-    elect_uncleanly(&mut replicas).await;
-    replicas.advance(PATIENCE).await;
-    // The ids are read from the files again.
-    replicas.partition(0).pause().await;
-    replicas.partition(0).resume().await;
-    for (offset, id) in [(0, "first"), (3, "lost"), (2, "last")] {
-        assert_eq!(publish_with_id(&replicas, id).await, offset, "{id}");
-    }
-}
-
-async fn publish_with_id(replicas: &Replicas, id: &'static str) -> u64 {
-    replicas.partition(0).context.server.agreed_producers.write().compares_ids = true;
-    let mut publish = request(b"value");
-    publish.message.headers.push(Header { name: MESSAGE_ID_HEADER.into(), value: id.into() });
-    let answer = replicas.partition(0).post_all(vec![publish]).remove(0);
-    replicas.settle().await;
-    answer.await.unwrap().unwrap().offset.get()
 }

@@ -20,7 +20,7 @@
 //! every committed record according to the metadata.
 //!
 //! A log that retention has emptied has no epoch left. Everything it held was committed, so only its end
-//! counts.
+//! counts. If that end lies beyond the leader's, it proves a loss as the leader's own files would.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,6 +44,8 @@ pub(super) struct Comparing {
     answers: BTreeMap<BrokerId, FollowerLog>,
     /// How many other replicas with every committed record have to confirm that they have no more.
     confirmations_needed: usize,
+    /// The furthest end of a follower's emptied log. It still counts after that follower has left.
+    emptied_end: Offset,
     /// When the leader stops waiting for answers.
     until: Duration,
 }
@@ -84,7 +86,12 @@ impl Leader {
     }
 
     fn begin_comparing(&mut self, confirmations_needed: usize) {
-        self.comparing = Some(Comparing { answers: BTreeMap::new(), confirmations_needed, until: self.compared_by() });
+        self.comparing = Some(Comparing {
+            answers: BTreeMap::new(),
+            confirmations_needed,
+            emptied_end: Offset::ZERO,
+            until: self.compared_by(),
+        });
     }
 
     /// Takes in a follower's report. Returns whether the leader must not answer it yet.
@@ -95,6 +102,9 @@ impl Leader {
         let Some(comparing) = &mut self.comparing else { return false };
         if self.history.judge(log.tail) == Verdict::Inside {
             self.history.learn_from(log.tail);
+        }
+        if log.tail.begins_anew() {
+            comparing.emptied_end = comparing.emptied_end.max(log.tail.end);
         }
         comparing.answers.insert(from.clone(), log);
         match self.better_replica().cloned() {
@@ -192,8 +202,14 @@ impl Leader {
     /// The records that this log is known to lack.
     fn lost(&self) -> Damage {
         let mut lost = self.damaged.clone();
-        lost.add(self.log_end()..self.replicas.assignment().lost_end.max(self.log_end()));
+        lost.add(self.log_end()..self.known_committed_end().max(self.log_end()));
         lost
+    }
+
+    /// How far the partition was committed according to others: by a loss in the metadata, or by an emptied follower.
+    fn known_committed_end(&self) -> Offset {
+        let emptied_end = self.comparing.as_ref().map_or(Offset::ZERO, |comparing| comparing.emptied_end);
+        self.replicas.assignment().lost_end.max(emptied_end)
     }
 
     /// The lost records that this leader must not go on without.
@@ -254,7 +270,7 @@ impl Leader {
             self.has_committed_more(log)
                 || !is_chosen && has_no_other_damage && (can_read_more || self.is_longer(id, log))
         };
-        let lost_end = if self.have_all_answered() { Offset::ZERO } else { self.replicas.assignment().lost_end };
+        let lost_end = if self.have_all_answered() { Offset::ZERO } else { self.known_committed_end() };
         let better = self.answers_that_count().filter(|(_, log)| log.tail.end >= lost_end).filter(is_better);
         let has_all = |id: &BrokerId| self.replicas.assignment().has_all(id);
         better.max_by_key(|(id, log)| (log.high_watermark, log.tail.epoch, log.tail.end, has_all(id))).map(|(id, _)| id)

@@ -23,11 +23,15 @@ fn leader_with(log: LogState, change: impl FnOnce(&mut Assignment)) -> Fixture {
 
 /// A follower says that it has the offsets before `end`, and knows that they are committed.
 fn answer(fixture: &mut Fixture, from: &str, end: u64) -> Vec<Effect> {
+    answer_with(fixture, from, tail(Some(5), end))
+}
+
+fn answer_with(fixture: &mut Fixture, from: &str, tail: LogTail) -> Vec<Effect> {
     let position = Body::Position {
         incarnation: BrokerIncarnation::new(9),
-        tail: tail(Some(5), end),
-        durable_end: Offset::new(end),
-        high_watermark: Offset::new(end),
+        tail,
+        durable_end: tail.end,
+        high_watermark: tail.end,
         damaged: Damage::default(),
         full: false,
     };
@@ -132,16 +136,28 @@ fn a_leader_without_a_trace_of_its_loss_gives_way_to_a_late_follower_until_it_ha
 #[test]
 fn a_leader_never_gives_up_its_records_for_a_late_follower_that_retention_has_emptied() {
     let mut fixture = leader_with(log(&[(5, 0), (30, 2)], 5, 5, 5), |_| {});
-    let end = Offset::new(8);
-    let emptied = Body::Position {
-        incarnation: BrokerIncarnation::new(9),
-        tail: tail(None, 8),
-        durable_end: end,
-        high_watermark: end,
-        damaged: Damage::default(),
-        full: false,
-    };
-    assert!(!fixture.hear("b", emptied).contains(&Effect::GiveWay { to: life("b", 9) }));
+    assert!(!answer_with(&mut fixture, "b", tail(None, 8)).contains(&Effect::GiveWay { to: life("b", 9) }));
+    assert!(!fixture.leader.is_comparing());
+}
+
+#[test]
+fn a_follower_that_retention_has_emptied_proves_the_loss_of_a_leader_that_was_set_back() {
+    for own in [log(&[(5, 0)], 4, 4, 4), log(&[], 0, 0, 0)] {
+        let mut fixture = leader_with(own, |_| {});
+        let offsets = fixture.leader.log_end()..Offset::new(8);
+        answer_with(&mut fixture, "c", tail(None, 8));
+        fixture.link("c", false);
+        assert!(fixture.tick(10).contains(&Effect::ReportLoss { offsets }));
+        assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
+        assert_eq!(answer(&mut fixture, "b", 8), [Effect::GiveWay { to: life("b", 9) }]);
+    }
+}
+
+#[test]
+fn an_emptied_follower_that_ends_with_the_leader_proves_no_loss() {
+    let mut fixture = leader_with(log(&[(5, 0)], 4, 4, 4), |_| {});
+    answer_with(&mut fixture, "c", tail(None, 4));
+    fixture.tick(10);
     assert!(!fixture.leader.is_comparing());
 }
 

@@ -42,9 +42,12 @@ pub struct Assignment {
     /// The leader epoch that began with the latest unclean election. That election has given up the committed records
     /// that its leader lacked.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// The end of the lost records that the partition waits for, or zero. The leader has reported them, and its files
-    /// may have been replaced since by some that show no loss.
+    /// The end of the lost records that the partition waits for, or zero. The leader has reported them, but its own
+    /// files need not show that loss.
     pub lost_end: Offset,
+    /// The end of the losses that unclean elections have given up, or zero. A leader whose log ends sooner skips the
+    /// offsets in between.
+    pub given_up_end: Offset,
 }
 
 /// What a broker has to do for a partition.
@@ -77,6 +80,7 @@ impl Assignment {
             trimmed_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
+            given_up_end: Offset::ZERO,
         }
     }
 
@@ -153,6 +157,7 @@ mod tests {
             trimmed_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
+            given_up_end: Offset::ZERO,
         }
     }
 

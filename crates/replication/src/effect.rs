@@ -1,5 +1,7 @@
 //! The decisions of a leader. The driver carries them out in the order in which they were given.
 
+use std::ops::Range;
+
 use liftbridge_types::{BrokerId, Damage, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
 use crate::assignment::BrokerLife;
@@ -63,7 +65,7 @@ pub enum Effect {
         /// The follower that needs them.
         to: BrokerId,
         /// The offsets that the follower reported as damaged.
-        offsets: std::ops::Range<Offset>,
+        offsets: Range<Offset>,
     },
     /// Ask the controller to change the in-sync replicas. The request may get lost. The driver reports
     /// [`Event::InSyncRefused`](crate::Event::InSyncRefused) only if it is certain that the controller did not
@@ -79,7 +81,7 @@ pub enum Effect {
     /// answer may have them. The request may get lost.
     ReportLoss {
         /// From the first lost offset to the end of the last one.
-        offsets: std::ops::Range<Offset>,
+        offsets: Range<Offset>,
     },
     /// A follower's log has shown the epoch of an unreadable record that stays, while the next one is given up. The
     /// log must keep that epoch, or the follower would seem to diverge.
@@ -89,11 +91,11 @@ pub enum Effect {
         /// Its epoch.
         epoch: LeaderEpoch,
     },
-    /// An unclean election has decided to go on without the unreadable end of the log. At once, replace it with batches
-    /// of this epoch that have no records. A replica that returns with the records then keeps them, and reports that.
+    /// The leader goes on without the lost end of the log. At once, replace it with batches of this epoch that have no
+    /// records. A replica that returns with the records then keeps them, and reports that.
     GiveUpEnd {
-        /// The first lost offset.
-        start: Offset,
+        /// The lost offsets. They may reach beyond the log, which then ends with them.
+        offsets: Range<Offset>,
     },
     /// The same for unreadable records that others follow. They keep their epochs. Replace them with batches that have
     /// no records, so that followers can copy the log, and report the remaining damage.

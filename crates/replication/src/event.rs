@@ -71,6 +71,8 @@ pub enum Event {
         /// The end of the records on stable storage.
         end: Offset,
     },
+    /// The leadership has begun. Comes before any proposal.
+    Began,
     /// The partition refuses publishes from now on (`true`), or accepts them again (`false`).
     SetReadonly(bool),
     /// The complete set of records that this replica cannot read.

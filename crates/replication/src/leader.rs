@@ -238,6 +238,8 @@ impl Leader {
                 self.replicas.report_own(end);
                 self.maybe_commit(now, effects);
             }
+            Event::Began if self.is_comparing() => {}
+            Event::Began => self.give_up_beyond_end(effects),
             Event::SetReadonly(readonly) => self.options.readonly = readonly,
             Event::Damaged(damaged) => self.on_damaged(damaged, effects),
             Event::Trimmed { start } => self.history.trim(start),

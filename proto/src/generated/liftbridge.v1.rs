@@ -5576,6 +5576,9 @@ pub struct PartitionState {
     /// From feature level 16 on. The leader epoch that began with the latest unclean election; 0 if there was none.
     #[prost(uint64, tag = "18")]
     pub unclean_epoch: u64,
+    /// From feature level 16 on. The end of the lost offsets that unclean elections have given up; 0 if there are none.
+    #[prost(uint64, tag = "19")]
+    pub given_up_end: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LossState {

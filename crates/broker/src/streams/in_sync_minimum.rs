@@ -57,6 +57,7 @@ mod tests {
             archive: Default::default(),
             loss: None,
             unclean_epoch: None,
+            given_up_end: Offset::ZERO,
         }
     }
 

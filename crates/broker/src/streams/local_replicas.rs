@@ -226,7 +226,8 @@ pub(crate) fn assignment(state: &ClusterState, stream: Option<&Stream>, agreed: 
         majority_of: agreed.majority_of,
         trimmed_to: agreed.local_start_min(),
         unclean_epoch: agreed.unclean_epoch,
-        lost_end: agreed.loss.as_ref().map(|loss| loss.offsets.end).unwrap_or_default(),
+        lost_end: agreed.lost_end(),
+        given_up_end: agreed.given_up_end,
     }
 }
 

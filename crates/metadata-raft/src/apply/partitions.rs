@@ -243,6 +243,7 @@ fn seat(index: LogIndex, partition: &mut Partition, roles: ReplicaRoles, brokers
         partition.leader_epoch = LeaderEpoch::new(index.get());
     }
     if roles.is_unclean {
+        partition.given_up_end = partition.given_up_end.max(partition.lost_end());
         partition.unclean_epoch = Some(partition.leader_epoch);
     }
     partition.epoch = PartitionEpoch::new(index.get());

@@ -243,6 +243,7 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
         archive: PartitionArchive::default(),
         loss: None,
         unclean_epoch: None,
+        given_up_end: Offset::ZERO,
     }
 }
 

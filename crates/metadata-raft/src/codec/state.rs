@@ -235,6 +235,7 @@ fn encode_stream(stream: &Stream, positions: &BTreeMap<&BrokerId, u32>) -> v1::S
         archive: archive::encode_of_partition(&partition.archive),
         loss: partition.loss.as_deref().map(encode_loss),
         unclean_epoch: partition.unclean_epoch.map_or(0, LeaderEpoch::get),
+        given_up_end: partition.given_up_end.get(),
         leaving: partition.leaving.iter().filter_map(|id| positions.get(id).copied()).collect(),
         joined: partition.joined.iter().filter_map(|joined| encode_joined(joined, positions)).collect(),
         majority_of: match partition.majority_of {
@@ -318,6 +319,7 @@ fn decode_partition(
         archive: wire.archive.map(archive::decode_of_partition).unwrap_or_default(),
         loss: wire.loss.as_ref().map(decode_loss).transpose()?.map(Arc::new),
         unclean_epoch: (wire.unclean_epoch > 0).then_some(LeaderEpoch::new(wire.unclean_epoch)),
+        given_up_end: Offset::new(wire.given_up_end),
     })
 }
 

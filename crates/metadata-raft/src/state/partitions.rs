@@ -79,6 +79,8 @@ pub struct Partition {
     pub loss: Option<Arc<Loss>>,
     /// The leader epoch that began with the latest unclean election.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// The end of the losses that unclean elections have given up. No later leader uses an offset before it again.
+    pub given_up_end: Offset,
 }
 
 impl Partition {
@@ -87,6 +89,11 @@ impl Partition {
         let pointer = self.archive.pointer.as_ref()?;
         let is_trimmed = pointer.start < self.trimmed_to;
         Some(if is_trimmed { Arc::new(pointer.starting_at(self.trimmed_to)) } else { Arc::clone(pointer) })
+    }
+
+    /// The end of the lost records that the partition waits for, or zero.
+    pub fn lost_end(&self) -> Offset {
+        self.loss.as_ref().map_or(Offset::ZERO, |loss| loss.offsets.end)
     }
 
     /// Replicas keep nothing before this offset.

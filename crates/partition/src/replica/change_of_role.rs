@@ -104,6 +104,7 @@ impl Turn<'_> {
         let assignment = &self.core.metadata.assignment;
         self.context.published_state.show_leading(replica.leading_from(assignment.leader_epoch, self.core.found_end));
         self.context.joins.lock().clear();
+        replica.step_leader(Event::Began);
         if assignment.replicas.len() == 1 {
             return;
         }

@@ -10,7 +10,7 @@ use liftbridge_types::{BrokerId, Offset, Timestamp};
 
 use crate::errors::PublishError;
 use crate::replica::metadata_change::MetadataChange;
-use crate::state::{LogFailed, OpenLog, refusal_for};
+use crate::state::{LogFailed, OpenLog, refusal_for, stable_end};
 use crate::turn::PeerEvent;
 
 /// Bytes read for one message to a follower. A single batch is sent whole, even if it is larger.
@@ -177,12 +177,16 @@ impl Leading<'_> {
         self.move_leader_to_healthier();
     }
 
-    /// Gives up the lost end of the log after an unclean election.
-    pub(crate) fn give_up_end(&mut self, start: Offset) {
-        let lost = Damage::from_iter([start..self.open.log.log_end()]);
-        let outcome = self.open.give_up_end(start, self.leader.assignment().leader_epoch);
+    /// Gives up the lost end of the log. The log grows if the lost offsets reach beyond it.
+    pub(crate) fn give_up_end(&mut self, offsets: Range<Offset>) {
+        let lost = Damage::from_iter([offsets.clone()]);
+        let outcome = self.open.give_up_end(offsets, self.leader.assignment().leader_epoch);
         self.open.context.published_state.show_committed(&mut self.open.log, self.leader.high_watermark());
         self.after_giving_up(&lost, outcome);
+        if self.open.failure.is_none() {
+            self.open.context.published_state.show_log_end(self.open.log.log_end());
+            self.step_alone(Event::DurableEnd { end: stable_end(&self.open.log) }, None);
+        }
     }
 
     /// Replaces the other lost records that an unclean election has given up.
@@ -202,7 +206,7 @@ impl Leading<'_> {
         let route = &self.open.context.route;
         match outcome {
             Ok(()) => tracing::error!(stream = %route.stream, partition = %route.partition, offsets = ?lost.ranges(),
-                "an unclean election has given up these lost messages: readers skip their offsets"),
+                "these lost messages are given up: readers skip their offsets"),
             Err(error) => {
                 let failure = LogFailed::of(error);
                 let cause = PublishError::WentOffline { reason: failure.reason.clone() };

@@ -1,6 +1,7 @@
 //! An open log with everything that exists only while it is open, and what a shortage of space or files means for
 //! publishers.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,10 +134,11 @@ impl OpenLog {
     }
 
     /// See [`CommitLog::give_up_end`]. The producers of the lost records are forgotten.
-    pub(crate) fn give_up_end(&mut self, start: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
+    pub(crate) fn give_up_end(&mut self, lost: Range<Offset>, epoch: LeaderEpoch) -> Result<(), AppendError> {
+        let start = lost.start;
         // First the producers, or a crash in between would let lost messages pass for stored when they are sent again.
         self.producers.forget_from(start, &mut self.log, &mut self.damaged)?;
-        self.log.give_up_end(start, epoch)?;
+        self.log.give_up_end(lost, epoch)?;
         self.damaged.truncate(start);
         Ok(())
     }

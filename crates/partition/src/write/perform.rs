@@ -381,7 +381,7 @@ impl Leading<'_> {
                     Effect::GiveWay { to } => self.give_way(to),
                     Effect::ReportLoss { offsets } => self.report_loss(offsets),
                     Effect::NoteEpoch { offset, epoch } => self.open.log.note_epoch_of_damaged(offset, epoch),
-                    Effect::GiveUpEnd { start } => self.give_up_end(start),
+                    Effect::GiveUpEnd { offsets } => self.give_up_end(offsets),
                     Effect::GiveUp { offsets } => self.give_up(&offsets),
                 }
             }

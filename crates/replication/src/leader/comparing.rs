@@ -104,7 +104,7 @@ impl Leader {
             self.history.learn_from(log.tail);
         }
         if log.tail.begins_anew() {
-            comparing.emptied_end = comparing.emptied_end.max(log.tail.end);
+            comparing.emptied_end = comparing.emptied_end.max(log.tail.end.min(log.high_watermark));
         }
         comparing.answers.insert(from.clone(), log);
         match self.better_replica().cloned() {
@@ -156,20 +156,21 @@ impl Leader {
 
     /// Ends the comparison and continues with the leader's own log. Asks the followers that got no answer again
     /// where their logs end.
-    pub(super) fn stop_comparing(&mut self) {
-        if self.comparing.take().is_none() {
-            return;
+    pub(super) fn go_on(&mut self, effects: &mut Vec<Effect>) {
+        if self.replicas.assignment().is_led_uncleanly() {
+            self.give_up(self.unsupplied(), effects);
         }
+        self.give_up_beyond_end(effects);
+        self.comparing = None;
         let now = self.elapsed;
         let followers = self.replicas.followers_mut().iter_mut();
         followers.filter(|follower| !follower.is_inside()).for_each(|follower| follower.seek(now));
     }
 
-    fn go_on(&mut self, effects: &mut Vec<Effect>) {
-        if self.replicas.assignment().is_led_uncleanly() {
-            self.give_up(self.unsupplied(), effects);
-        }
-        self.stop_comparing();
+    /// Skips the lost offsets that lie beyond this log, so that no new record gets one of them.
+    pub(super) fn give_up_beyond_end(&mut self, effects: &mut Vec<Effect>) {
+        let end = self.known_committed_end().max(self.replicas.assignment().given_up_end);
+        self.give_up(Damage::from_iter([self.log_end()..end]), effects);
     }
 
     fn give_up(&mut self, mut offsets: Damage, effects: &mut Vec<Effect>) {
@@ -179,13 +180,13 @@ impl Leader {
             effects.extend(epoch.map(|epoch| Effect::NoteEpoch { offset: last_kept, epoch }));
         }
         let log_end = self.log_end();
-        if let Some(start) = offsets.ranges().last().filter(|last| last.end >= log_end).map(|last| last.start) {
-            offsets.truncate(start);
-            self.damaged.truncate(start);
-            self.history.truncate(start);
-            self.history.append(self.leader_epoch(), start);
-            self.history.extend(log_end);
-            effects.push(Effect::GiveUpEnd { start });
+        if let Some(last) = offsets.ranges().last().filter(|last| last.end >= log_end).cloned() {
+            offsets.truncate(last.start);
+            self.damaged.truncate(last.start);
+            self.history.truncate(last.start);
+            self.history.append(self.leader_epoch(), last.start);
+            self.history.extend(last.end);
+            effects.push(Effect::GiveUpEnd { offsets: last });
         }
         if !offsets.is_empty() {
             effects.push(Effect::GiveUp { offsets });
@@ -209,7 +210,10 @@ impl Leader {
     /// How far the partition was committed according to others: by a loss in the metadata, or by an emptied follower.
     fn known_committed_end(&self) -> Offset {
         let emptied_end = self.comparing.as_ref().map_or(Offset::ZERO, |comparing| comparing.emptied_end);
-        self.replicas.assignment().lost_end.max(emptied_end)
+        let assignment = self.replicas.assignment();
+        // A replica that was just elected uncleanly still looks for another one that has more of the lost records.
+        let reported_end = if assignment.is_led_uncleanly() { assignment.given_up_end } else { Offset::ZERO };
+        assignment.lost_end.max(reported_end).max(emptied_end)
     }
 
     /// The lost records that this leader must not go on without.
@@ -270,7 +274,7 @@ impl Leader {
             self.has_committed_more(log)
                 || !is_chosen && has_no_other_damage && (can_read_more || self.is_longer(id, log))
         };
-        let lost_end = if self.have_all_answered() { Offset::ZERO } else { self.known_committed_end() };
+        let lost_end = if is_chosen || self.have_all_answered() { Offset::ZERO } else { self.known_committed_end() };
         let better = self.answers_that_count().filter(|(_, log)| log.tail.end >= lost_end).filter(is_better);
         let has_all = |id: &BrokerId| self.replicas.assignment().has_all(id);
         better.max_by_key(|(id, log)| (log.high_watermark, log.tail.epoch, log.tail.end, has_all(id))).map(|(id, _)| id)

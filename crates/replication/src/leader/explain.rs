@@ -260,6 +260,7 @@ mod tests {
             trimmed_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
+            given_up_end: Offset::ZERO,
         };
         Leader::new(life(&"a"), assignment, LogState::empty(), LeaderOptions::default(), Duration::ZERO)
     }

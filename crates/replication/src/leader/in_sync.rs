@@ -35,7 +35,9 @@ impl Leader {
         if self.replicas.followers().is_empty() {
             // No other replica is left that could lead, or that the log could be compared with.
             self.lapsed = false;
-            self.stop_comparing();
+            if self.is_comparing() {
+                self.go_on(effects);
+            }
         }
         self.maybe_commit(now, effects);
         self.maybe_propose_in_sync(effects);

@@ -43,6 +43,7 @@ impl Controller {
             trimmed_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
+            given_up_end: Offset::ZERO,
         };
         Self { index: 2, fenced: vec![false; brokers], versions: vec![first] }
     }

@@ -62,23 +62,24 @@ impl CommitLog {
         self.epochs_dirty |= self.epochs.note_repaired(epoch, offset);
     }
 
-    /// Gives up the end of the log from `start` on, and keeps its offsets from being used again. Batches of `epoch`
-    /// without records take them. So another log that still has the records diverges from this one at `start`.
+    /// Gives up the end of the log from the start of `lost` on, and keeps its offsets from being used again. Batches of
+    /// `epoch` without records take them, and also those of `lost` that lie beyond the end. So another log that still
+    /// has the records diverges from this one where `lost` starts.
     ///
     /// # Errors
     /// When the storage fails. The log must then be opened again. Its end is either given up or still damaged.
-    pub fn give_up_end(&mut self, start: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
+    pub fn give_up_end(&mut self, lost: Range<Offset>, epoch: LeaderEpoch) -> Result<(), AppendError> {
         self.check_usable()?;
-        let end = self.log_end();
+        let end = lost.end.max(self.log_end());
         self.store_epochs()?;
         // Between the truncation and the sync, only this note shows that the offsets were given out.
         let note = Note { end, epoch: self.epochs.newest().unwrap_or_default(), is_synced: true };
         committed_note::replace(self.storage(), note)?;
         self.sync_directory()?;
         // A truncation of committed records would remove the note, and so would a checkpoint that knows of it.
-        self.high_watermark = self.high_watermark.min(start);
+        self.high_watermark = self.high_watermark.min(lost.start);
         self.has_committed_notes = false;
-        self.truncate(start)?;
+        self.truncate(lost.start)?;
         while self.log_end() < end {
             let offsets = self.log_end()..end;
             let time = Timestamp::from_nanos(self.newest_time.unwrap_or_default().as_nanos().saturating_add(1));
@@ -134,7 +135,7 @@ mod tests {
             let mut log = open(&volume);
             let (_, lost) = survey(&log);
             volume.cut_power(Some(after));
-            let is_done = log.give_up_end(Offset::new(lost[1]), LeaderEpoch::new(99)).is_ok();
+            let is_done = log.give_up_end(Offset::new(lost[1])..Offset::new(25), LeaderEpoch::new(99)).is_ok();
             drop(log);
             volume.crash();
             let log = open(&volume);

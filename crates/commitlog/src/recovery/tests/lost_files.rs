@@ -116,7 +116,7 @@ fn a_part_of_a_lost_end_is_given_up_in_a_new_epoch_and_the_rest_stays_damaged() 
     let (mut log, report) = open(&storage);
     let lost_start = report.damaged[0].start;
     let epoch = liftbridge_types::LeaderEpoch::new(99);
-    log.give_up_end(Offset::new(38), epoch).unwrap();
+    log.give_up_end(Offset::new(38)..Offset::new(40), epoch).unwrap();
     drop(log);
     let (log, report) = open(&storage);
     assert_eq!(report.damaged, [lost_start..Offset::new(38)]);
@@ -128,7 +128,7 @@ fn e1_an_older_copy_of_the_table_of_epochs_is_rebuilt() {
     let storage = noted();
     let older = bytes_of(&storage, file_names::LEADER_EPOCHS);
     let (mut log, _) = open(&storage);
-    log.give_up_end(Offset::new(38), liftbridge_types::LeaderEpoch::new(99)).unwrap();
+    log.give_up_end(Offset::new(38)..Offset::new(40), liftbridge_types::LeaderEpoch::new(99)).unwrap();
     log.park(Offset::new(40)).unwrap();
     let epochs = log.leader_epochs();
     drop(log);

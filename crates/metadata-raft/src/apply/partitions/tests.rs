@@ -236,11 +236,14 @@ fn an_unclean_election_prefers_the_replica_that_knows_which_offsets_are_lost() {
     let mut cluster = waiting();
     cluster.unfence("3");
     report_loss(&mut cluster);
+    let lost_end = cluster.partition("s", 0).lost_end();
+    assert!(lost_end > Offset::ZERO);
     let partition = cluster.in_sync("s", 0, &[]).partition;
     cluster.done(Command::ElectUnclean(ElectUnclean { partition, to: None }));
     cluster.check("s", "1: 1 2 3 / 1");
     let partition = cluster.partition("s", 0);
     assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
+    assert_eq!(partition.given_up_end, lost_end, "no leader may give these offsets out again");
 }
 
 #[test]

@@ -63,6 +63,33 @@ async fn a_message_that_was_given_up_is_stored_when_it_is_sent_again() {
 }
 
 #[tokio::test]
+async fn lost_offsets_that_only_the_metadata_knows_are_not_given_out_again() {
+    let mut replicas = replicas_with(2, |_, spec| spec.settings.min_isr = Some(1)).await;
+    publish(&replicas, 0, &["plain"]).await;
+    check_same(&replicas, 2, 1).await;
+    replicas.agree(|agreed| agreed.leader = None, &[0, 1]).await;
+    replicas.cut_off(1, true).await;
+    replicas.agree(|agreed| agreed.given_up_end = Offset::new(8), &[]).await;
+    elect_uncleanly(&mut replicas).await;
+    replicas.advance(PATIENCE).await;
+    assert_eq!(replicas.ends(0), (8, 8));
+    replicas.agree(|_| {}, &[1]).await;
+    replicas.cut_off(1, false).await;
+    assert_eq!(publish_stamped(&replicas).await, Ok(8));
+    replicas.advance(PATIENCE).await;
+    check_same(&replicas, 2, 9).await;
+}
+
+#[tokio::test]
+async fn an_only_replica_skips_the_offsets_that_an_election_has_given_up() {
+    let mut replicas = replicas_with(1, |_, _| {}).await;
+    publish(&replicas, 0, &["plain"]).await;
+    replicas.agree(|agreed| agreed.given_up_end = Offset::new(8), &[]).await;
+    elect_uncleanly(&mut replicas).await;
+    assert_eq!(publish_stamped(&replicas).await, Ok(8));
+}
+
+#[tokio::test]
 async fn a_message_that_was_given_up_never_passes_for_stored_after_a_failure_of_the_disk() {
     let mut offline_count = 0;
     // Each operation fails in turn.

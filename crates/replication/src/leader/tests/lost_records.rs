@@ -106,7 +106,7 @@ fn an_unclean_election_gives_up_only_what_no_running_replica_has() {
         assignment.eligible.clear();
     });
     answer(&mut fixture, "c", 6);
-    assert!(fixture.tick(2).contains(&Effect::GiveUpEnd { start: Offset::new(6) }));
+    assert!(fixture.tick(2).contains(&Effect::GiveUpEnd { offsets: Offset::new(6)..Offset::new(8) }));
     assert_eq!(fixture.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
     let diverges = send("b", Body::EpochEnd { asked: tail(Some(5), 8), answer: tail(Some(5), 6) });
     assert!(answer(&mut fixture, "b", 8).contains(&diverges), "its copy must not pass for the leader's log");
@@ -151,6 +151,32 @@ fn a_follower_that_retention_has_emptied_proves_the_loss_of_a_leader_that_was_se
         assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
         assert_eq!(answer(&mut fixture, "b", 8), [Effect::GiveWay { to: life("b", 9) }]);
     }
+}
+
+#[test]
+fn lost_offsets_beyond_the_end_of_the_log_are_not_given_out_again() {
+    let give_up = Effect::GiveUpEnd { offsets: Offset::new(4)..Offset::new(8) };
+    let mut elected = leader_with(log(&[(5, 0)], 4, 4, 4), |assignment| {
+        assignment.unclean_epoch = Some(EPOCH);
+        assignment.given_up_end = Offset::new(8);
+        assignment.eligible.clear();
+    });
+    assert!(elected.tick(2).contains(&give_up));
+    assert_eq!(elected.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
+
+    // The elected replica has failed or given way before it wrote the gap.
+    let mut successor = leader_with(log(&[(5, 0)], 4, 4, 4), |assignment| {
+        assignment.given_up_end = Offset::new(8);
+        assignment.eligible.clear();
+    });
+    assert!(successor.step(Event::Began).contains(&give_up));
+    assert_eq!(successor.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
+
+    // Both complete replicas were restored from the same backup.
+    let mut restored = leader_with(log(&[(5, 0)], 4, 4, 4), |_| {});
+    answer_with(&mut restored, "c", tail(None, 8));
+    assert!(answer(&mut restored, "b", 4).contains(&give_up));
+    assert_eq!(restored.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
 }
 
 #[test]

@@ -45,8 +45,8 @@ pub struct Assignment {
     /// The end of the lost records that the partition waits for, or zero. The leader has reported them, but its own
     /// files need not show that loss.
     pub lost_end: Offset,
-    /// The end of the losses that unclean elections have given up, or zero. A leader whose log ends sooner skips the
-    /// offsets in between.
+    /// The end of a reported loss that no complete replica has repaired, or zero. A leader whose log ends sooner skips
+    /// the offsets in between.
     pub given_up_end: Offset,
 }
 

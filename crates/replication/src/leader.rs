@@ -89,7 +89,8 @@ pub struct Leader {
     history: History,
     /// The records that cannot be read here.
     damaged: Damage,
-    /// The end of the log when this leadership began. Everything committed earlier lies before it.
+    /// The end of the log when this leadership began, or of the gap that it began with. Everything committed earlier
+    /// lies before it.
     began_at: Offset,
     /// The proposals in the batch being built, in offset order.
     batch: Vec<LetIn>,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, StreamName};
+use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionId, StreamName};
 
 use crate::cluster_event::{ClusterEvent, ReassignedPartitions};
 use crate::cluster_state::ClusterState;
@@ -237,13 +237,13 @@ fn seat(index: LogIndex, partition: &mut Partition, roles: ReplicaRoles, brokers
     if !partition.paused {
         brokers.count_closed(partition);
     }
+    partition.given_up_end = given_up_end(partition, &roles);
     let life = roles.leader.as_ref().and_then(|leader| brokers.get(leader)).map(|leader| leader.incarnation);
     let is_outlived = roles.replicas.len() > 1 && life.is_some_and(|life| life.get() >= partition.leader_epoch.get());
     if partition.leader != roles.leader || is_outlived || roles.begins_epoch {
         partition.leader_epoch = LeaderEpoch::new(index.get());
     }
     if roles.is_unclean {
-        partition.given_up_end = partition.given_up_end.max(partition.lost_end());
         partition.unclean_epoch = Some(partition.leader_epoch);
     }
     partition.epoch = PartitionEpoch::new(index.get());
@@ -256,6 +256,20 @@ fn seat(index: LogIndex, partition: &mut Partition, roles: ReplicaRoles, brokers
     (partition.isr, partition.eligible, partition.majority_of) = (isr, eligible, majority_of);
     if !partition.paused {
         brokers.count_open(partition);
+    }
+}
+
+/// See [`Partition::given_up_end`].
+fn given_up_end(partition: &Partition, roles: &ReplicaRoles) -> Offset {
+    let has_follower_joined = roles.leader == partition.leader && roles.isr.len() > partition.isr.len().max(1);
+    let ends_wait = partition.loss.is_some() && roles.loss.is_none();
+    let is_complete = |leader: &BrokerId| ReplicaRoles::of(partition).complete().any(|id| id == leader);
+    if has_follower_joined {
+        Offset::ZERO
+    } else if ends_wait && !roles.leader.as_ref().is_some_and(is_complete) {
+        partition.given_up_end.max(partition.lost_end())
+    } else {
+        partition.given_up_end
     }
 }
 

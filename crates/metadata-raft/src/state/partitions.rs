@@ -79,7 +79,8 @@ pub struct Partition {
     pub loss: Option<Arc<Loss>>,
     /// The leader epoch that began with the latest unclean election.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// The end of the losses that unclean elections have given up. No later leader uses an offset before it again.
+    /// The end of a loss whose wait has ended without a complete replica. No later leader uses an offset before it.
+    /// Zero once a follower has caught up, because the logs then reach that far themselves.
     pub given_up_end: Offset,
 }
 

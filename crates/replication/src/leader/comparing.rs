@@ -1,7 +1,7 @@
 //! A leader whose log may lack committed records first asks the other replicas what they have. Meanwhile it serves no
 //! client, and no replica cuts its log. `docs/replication.md` has the rules, R24 and R27.
 //!
-//! There are three reasons to ask:
+//! There are four reasons to ask:
 //!
 //! - **The log has lost records,** and its files prove that. The leader goes on only when another replica can supply
 //!   them, or when all have answered that they cannot and one of them can still follow. Otherwise it resigns, and the
@@ -10,6 +10,7 @@
 //!   for example to an old copy. Nothing speaks against its log, so it waits only for a while.
 //! - **A follower knows of committed records** that the leader has never had. That follower was away while the leader
 //!   began.
+//! - **The log ends before offsets that were given up.** The leader waits for a while, and then skips them.
 //!
 //! Of two logs, the one with the later last epoch has more records. If the last epochs are equal, the longer
 //! log has more, and it has all records of the shorter one.
@@ -80,7 +81,8 @@ impl Leader {
             true => self.others_with_all().count().min(assignment.minimum_for_all().saturating_sub(1)),
             false => 0,
         };
-        if confirmations_needed > 0 || self.is_replicated() && !self.lost().is_empty() {
+        let lacks_records = !self.lost().is_empty() || self.lacks_given_up_offsets();
+        if confirmations_needed > 0 || self.is_replicated() && lacks_records {
             self.begin_comparing(confirmations_needed);
         }
     }
@@ -186,6 +188,8 @@ impl Leader {
             self.history.truncate(last.start);
             self.history.append(self.leader_epoch(), last.start);
             self.history.extend(last.end);
+            // The gap is final. If this leader gave way later, its gap would still win the next comparison.
+            self.began_at = self.began_at.max(last.end);
             effects.push(Effect::GiveUpEnd { offsets: last });
         }
         if !offsets.is_empty() {
@@ -197,7 +201,8 @@ impl Leader {
         let Some(comparing) = &self.comparing else { return true };
         let has_no_more = |id: &&BrokerId| comparing.answers.get(*id).is_some_and(|log| !self.is_longer(id, log));
         let confirmations = self.others_with_all().filter(has_no_more).count();
-        confirmations >= comparing.confirmations_needed && self.awaited_records().is_empty()
+        let may_get_more = self.lacks_given_up_offsets() && !self.have_all_answered();
+        confirmations >= comparing.confirmations_needed && !may_get_more && self.awaited_records().is_empty()
     }
 
     /// The records that this log is known to lack.
@@ -207,13 +212,15 @@ impl Leader {
         lost
     }
 
+    /// Whether this leader has to skip offsets that were given up. A running replica may still have some of them.
+    fn lacks_given_up_offsets(&self) -> bool {
+        self.log_end() < self.replicas.assignment().given_up_end
+    }
+
     /// How far the partition was committed according to others: by a loss in the metadata, or by an emptied follower.
     fn known_committed_end(&self) -> Offset {
         let emptied_end = self.comparing.as_ref().map_or(Offset::ZERO, |comparing| comparing.emptied_end);
-        let assignment = self.replicas.assignment();
-        // A replica that was just elected uncleanly still looks for another one that has more of the lost records.
-        let reported_end = if assignment.is_led_uncleanly() { assignment.given_up_end } else { Offset::ZERO };
-        assignment.lost_end.max(reported_end).max(emptied_end)
+        self.replicas.assignment().lost_end.max(emptied_end)
     }
 
     /// The lost records that this leader must not go on without.

@@ -244,6 +244,8 @@ fn an_unclean_election_prefers_the_replica_that_knows_which_offsets_are_lost() {
     let partition = cluster.partition("s", 0);
     assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
     assert_eq!(partition.given_up_end, lost_end, "no leader may give these offsets out again");
+    cluster.done(change(cluster.in_sync("s", 0, &["1", "3"])));
+    assert_eq!(cluster.partition("s", 0).given_up_end, Offset::ZERO, "two logs have the gap now");
 }
 
 #[test]

@@ -153,6 +153,20 @@ fn a_follower_that_retention_has_emptied_proves_the_loss_of_a_leader_that_was_se
     }
 }
 
+/// `a` ends at 4, and leads after an unclean election of another replica has given up the offsets before 8.
+fn successor_of_election() -> Fixture {
+    leader_with(log(&[(5, 0)], 4, 4, 4), |assignment| assignment.given_up_end = Offset::new(8))
+}
+
+#[test]
+fn a_later_leader_gives_up_no_record_that_a_running_replica_has() {
+    let mut fixture = successor_of_election();
+    assert_eq!(fixture.step(Event::Began), []);
+    assert_eq!(answer(&mut fixture, "b", 3), []);
+    fixture.link("b", false);
+    assert_eq!(answer(&mut fixture, "c", 7), [Effect::GiveWay { to: life("c", 9) }]);
+}
+
 #[test]
 fn lost_offsets_beyond_the_end_of_the_log_are_not_given_out_again() {
     let give_up = Effect::GiveUpEnd { offsets: Offset::new(4)..Offset::new(8) };
@@ -162,14 +176,12 @@ fn lost_offsets_beyond_the_end_of_the_log_are_not_given_out_again() {
         assignment.eligible.clear();
     });
     assert!(elected.tick(2).contains(&give_up));
+    assert!(!answer(&mut elected, "b", 8).contains(&Effect::GiveWay { to: life("b", 9) }), "the gap is final");
     assert_eq!(elected.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
 
     // The elected replica has failed or given way before it wrote the gap.
-    let mut successor = leader_with(log(&[(5, 0)], 4, 4, 4), |assignment| {
-        assignment.given_up_end = Offset::new(8);
-        assignment.eligible.clear();
-    });
-    assert!(successor.step(Event::Began).contains(&give_up));
+    let mut successor = successor_of_election();
+    assert!(successor.tick(10).contains(&give_up));
     assert_eq!(successor.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)]);
 
     // Both complete replicas were restored from the same backup.

@@ -8,6 +8,9 @@ use liftbridge_commitlog::{MemoryVolume, Storage, Volume};
 use liftbridge_dice::Dice;
 use liftbridge_types::Offset;
 
+/// A key file has its key at its start, and again from this byte to its end.
+const SECOND_KEY_COPY_START: usize = 4096;
+
 /// The content of each file, by its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Files(BTreeMap<String, Vec<u8>>);
@@ -70,6 +73,19 @@ impl Files {
             files.insert(file.name, content);
         }
         Ok(Self(files))
+    }
+
+    /// Leaves out the log files that can no longer be decrypted. The first copy of a key is enough.
+    pub(super) fn without_logs_that_lost_their_keys(&self, before: &Self) -> Self {
+        let mut files = self.0.clone();
+        for (name, whole) in &before.0 {
+            if let Some(base) = name.strip_suffix(".key")
+                && self.0.get(name).map_or(0, Vec::len) < whole.len() % SECOND_KEY_COPY_START
+            {
+                files.remove(&format!("{base}.log"));
+            }
+        }
+        Self(files)
     }
 
     /// Replaces the files in `storage` with these, durably.

@@ -268,7 +268,7 @@ impl World {
             };
             let Some((harm, older)) = harm.zip(plan.older.get(&partition.directory)) else { continue };
             let harmed = files.after(&harm, older);
-            let left = harmed.last_offsets();
+            let left = harmed.without_logs_that_lost_their_keys(&files).last_offsets();
             let is_lost = |offset: &Offset| *offset >= partition.known.start && !left.contains(offset);
             let first_lost = files.last_offsets().into_iter().find(is_lost);
             // A server that has lost a whole log stops counting as a replica, even if the log had no record left.

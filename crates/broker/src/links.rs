@@ -210,6 +210,11 @@ impl Node {
         self.links.get()?.upgrade()
     }
 
+    /// See [`LinkService::has_to_skip_schema_ids`].
+    pub(crate) fn has_to_skip_schema_ids(&self) -> bool {
+        self.link_service().is_some_and(|service| service.has_to_skip_schema_ids())
+    }
+
     /// The linked streams as far as this server knows them.
     pub(crate) fn linked_streams(&self) -> Vec<LinkedStream> {
         self.link_service().map(|service| service.status_here()).unwrap_or_default()

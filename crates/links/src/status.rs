@@ -11,6 +11,7 @@ use liftbridge_client::status_from_wire;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, LinkedStreamStatus, StoredSource};
 use liftbridge_types::LinkedStream;
+use liftbridge_types::internal_streams::SCHEMAS;
 use prost::Message;
 
 use crate::Links;
@@ -200,6 +201,10 @@ impl LinkService for Links {
             answer.encode_to_vec().into()
         };
         answering.boxed()
+    }
+
+    fn has_to_skip_schema_ids(&self) -> bool {
+        self.stream(SCHEMAS.name).is_some_and(|stream| stream.stored.skips_ids)
     }
 
     fn status_here(&self) -> Vec<LinkedStream> {

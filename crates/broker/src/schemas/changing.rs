@@ -52,6 +52,13 @@ impl SchemaCalls<'_> {
         if self.broker.agreed(SCHEMAS.name).is_some_and(|stream| stream.overrides.topic_configs.has_inflow()) {
             return Err(Code::NotPermitted.because("the registry mirrors that of another cluster: change it there"));
         }
+        // This comes before the turn, which the change that skips the ids needs.
+        while !matches!(*change, Change::SkipIds) && self.node.has_to_skip_schema_ids() {
+            if Instant::now() >= deadline {
+                return Err(Code::Unavailable.because("the takeover of the registry has not ended: see `links status`"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
         let _turn = timeout_at(deadline, self.node.schemas.writing.lock()).await.map_err(|_| late("others wait"))?;
         let (mut deleted, mut in_doubt, mut failure) = (Vec::new(), None, "`__schemas` does not answer".to_owned());
         while Instant::now() < deadline {

@@ -34,12 +34,15 @@ impl Links {
                 let _ = self.move_groups_to_gaps(&stream).await;
                 roles::open(&mut stream.stored);
                 stream.stored.skips_ids = stream.name() == SCHEMAS.name;
+                let _ = self.put_stream(&stream, SettingOverrides::default()).await;
             } else if stream.stored.skips_ids && self.here().skip_schema_ids().await.is_ok() {
-                stream.stored.skips_ids = false;
-            } else {
-                continue;
+                // The stream may have changed meanwhile. If that failed this change, the ids would be skipped again.
+                let noted = self.change_stream(stream.name(), |it| {
+                    it.stored.skips_ids = false;
+                    Ok(())
+                });
+                let _ = noted.await;
             }
-            let _ = self.put_stream(&stream, SettingOverrides::default()).await;
         }
     }
 

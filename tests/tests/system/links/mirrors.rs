@@ -1,8 +1,8 @@
 //! Mirrors: what they copy, and each state of a source.
 
-use liftbridge_client::{AckPolicy, Outgoing, PartitionId};
+use liftbridge_client::{AckPolicy, NewSchema, Outgoing, PartitionId, SchemaDefinition, SchemaType};
 use liftbridge_tests::damage;
-use liftbridge_tests::server::{Options, Server};
+use liftbridge_tests::server::{Options, Server, within};
 use tempfile::TempDir;
 
 use super::{Site, messages, mirrored, run, until};
@@ -213,6 +213,25 @@ async fn a_checked_stream_needs_the_registry_of_its_source() {
     us.assert_refuses(&put, "mirrors that of another cluster").await;
     us.run("links takeover * --yes").await;
     assert!(us.run(&put).await.contains("id 1002,"));
+}
+
+#[tokio::test]
+async fn a_serializer_that_keeps_trying_during_a_takeover_gets_no_id_that_the_source_may_have_given_out() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start());
+    let schema = |text: &str| NewSchema::new(text, SchemaDefinition::new(SchemaType::Avro, format!("\"{text}\"")));
+    eu.client.register_schema(schema("int")).await.unwrap();
+    us.link("eu", &eu).await;
+    us.run("links mirror eu __schemas").await;
+    us.until_output("schemas list", "int").await;
+    let registering = within("a new schema", async {
+        loop {
+            if let Ok(registered) = us.client.register_schema(schema("long")).await {
+                return registered.id;
+            }
+        }
+    });
+    let (id, _) = tokio::join!(registering, us.run("links takeover * --yes"));
+    assert_eq!(id, 1002);
 }
 
 #[tokio::test]

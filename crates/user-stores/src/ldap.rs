@@ -1,11 +1,13 @@
 //! Users in an LDAP directory. The server searches the user's entry, and then binds as that entry.
 
+mod account_end;
 mod entry;
 mod filters;
 mod password_version;
 
 use std::fmt;
 use std::sync::{Arc, Once};
+use std::time::SystemTime;
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions};
 use liftbridge_auth::{Found, Identity, Password, Source, StoreAnswer, StoreError, UserStore};
@@ -184,7 +186,7 @@ impl Directory {
             Some(mut groups) if groups.len() <= GROUPS_MAX => {
                 // A directory lists groups in any order, and another order is no change.
                 groups.sort_unstable();
-                Found::Accepted { groups, version: password_version::of(&user) }
+                Found::Accepted { groups, version: password_version::of(&user, SystemTime::now().into()) }
             }
             _ => refused(name, &format!("the user has more than {GROUPS_MAX} groups")),
         })

@@ -2,8 +2,10 @@
 //!
 //! `modifyTimestamp` does not count: a new telephone number must not end a user's calls.
 
+use liftbridge_types::Timestamp;
 use ring::digest::{Context, SHA256};
 
+use super::account_end;
 use super::entry::Entry;
 
 /// The time of the last change in OpenLDAP's `ppolicy`, Active Directory, FreeIPA and 389 Directory Server.
@@ -23,7 +25,10 @@ const VERSION_BYTES: usize = 3;
 
 /// The attributes that a search has to ask for.
 pub(super) fn attributes<'a>() -> impl Iterator<Item = &'a str> {
-    CHANGE_TIMES.into_iter().chain([HASH, ENTRY_ID, ACCOUNT_CONTROL, ACCOUNT_LOCK, LOCK_TIME])
+    CHANGE_TIMES
+        .into_iter()
+        .chain([HASH, ENTRY_ID, ACCOUNT_CONTROL, ACCOUNT_LOCK, LOCK_TIME])
+        .chain(account_end::attributes())
 }
 
 /// Whether the values of this attribute may be any bytes.
@@ -36,10 +41,10 @@ pub(super) fn shows_password(user: &Entry) -> bool {
     !password_marks(user).is_empty()
 }
 
-/// A number that changes when the user gets a new password, is disabled, or is made anew. It is never 0.
-pub(super) fn of(user: &Entry) -> u64 {
+/// A number that changes when the user gets a new password, is disabled, expires, or is made anew. It is never 0.
+pub(super) fn of(user: &Entry, now: Timestamp) -> u64 {
     let mut digest = Context::new(&SHA256);
-    digest.update(&[is_disabled(user).into()]);
+    digest.update(&[(is_disabled(user) || account_end::has_passed(user, now)).into()]);
     for value in user.values(ENTRY_ID).iter().chain(password_marks(user)) {
         digest.update(value.as_bytes());
         digest.update(&[0]);
@@ -68,11 +73,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_password_a_new_entry_or_a_lock_for_good_changes_the_version() {
+    fn only_a_new_password_a_new_entry_a_lock_for_good_or_the_end_of_the_account_changes_the_version() {
         let version = |text: &str| {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
             let attributes = pairs.map(|(name, value)| (name.to_owned(), vec![value.to_owned()])).collect();
-            of(&Entry { dn: String::new(), attributes })
+            of(&Entry { dn: String::new(), attributes }, Timestamp::from_nanos(1_800_000_000_000_000_000))
         };
         for (before, after, is_same) in [
             ("userPassword=a", "userPassword=b", false),
@@ -81,6 +86,8 @@ mod tests {
             ("entryUUID=1", "entryUUID=2", false),
             ("userAccountControl=512", "userAccountControl=514", false),
             ("userAccountControl=512", "userAccountControl=66048", true),
+            ("", "pwdEndTime=20200101000000Z", false),
+            ("", "pwdEndTime=20400101000000Z", true),
             ("", "nsAccountLock=TRUE", false),
             ("", "pwdAccountLockedTime=000001010000Z", false),
             ("", "pwdAccountLockedTime=20260101000000Z modifyTimestamp=1", true),

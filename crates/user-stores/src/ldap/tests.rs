@@ -50,7 +50,8 @@ async fn only_the_stored_spelling_with_the_right_password_logs_in() {
             tokio::spawn(serve(stream));
         }
     });
-    let version = password_version::of(&Entry { dn: String::new(), attributes: Vec::new() });
+    let version =
+        password_version::of(&Entry { dn: String::new(), attributes: Vec::new() }, liftbridge_types::Timestamp::EPOCH);
     let accepted = Found::Accepted { groups: vec!["a, b".to_owned()], version };
     assert_eq!(
         [store.find_again("ada").await, store.find_again("bob").await],

@@ -9,6 +9,7 @@
 //! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `share_groups` | the members and the sessions of share groups, which are only in memory |
 //! | `topic_configs`, `group_configs` | between Kafka's configs and the settings of streams and queues |
+//! | `name_pattern` | patterns of topics and of transactional ids, in the dialect of RE2 |
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
 //! `docs/kafka.md` is the manual.
@@ -22,6 +23,7 @@ mod failure;
 mod group_configs;
 mod listener;
 mod metrics;
+mod name_pattern;
 mod offer;
 mod requests;
 mod session;

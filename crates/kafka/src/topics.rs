@@ -3,12 +3,9 @@
 use liftbridge_broker::KafkaNode;
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamId, StreamName};
-use regex::bytes::{Regex, RegexBuilder};
 
 use crate::failure::Failure;
-
-/// The most memory of a compiled pattern. It also bounds the time that a request spends on each name.
-const PATTERN_BYTES_MAX: usize = 256 * 1024;
+use crate::name_pattern::NamePattern;
 
 /// The stream name of a topic. Streams may have other characters, and Kafka's clients do not see those streams.
 pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
@@ -29,12 +26,15 @@ pub(crate) fn check_not_reserved(name: &str) -> Result<(), Failure> {
     Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
 }
 
-/// A client's pattern for whole names of topics or transactions. Its classes are ASCII, as in RE2, which Kafka uses.
-pub(crate) fn name_pattern(pattern: &str) -> Result<Regex, Failure> {
-    let compile = |text: &str| RegexBuilder::new(text).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
-    // Alone first, because the added parentheses would balance `a)(b`.
-    let whole = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
-    whole.map_err(|error| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))
+/// A client's pattern for whole names of topics or transactions.
+pub(crate) fn name_pattern(pattern: &str) -> Result<NamePattern, Failure> {
+    NamePattern::compile(pattern).map_err(|error| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))
+}
+
+impl NamePattern {
+    pub(crate) fn is_match(&self, name: &[u8]) -> bool {
+        str::from_utf8(name).is_ok_and(|name| self.matches(name))
+    }
 }
 
 /// Makes topic ids of stream ids. The upper half stands for the cluster, so that a client notices another cluster at

@@ -1,6 +1,8 @@
 //! Who holds a part of something that all clients share, and how large that part may be.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,8 +13,16 @@ const USER: &str = "user:";
 const ADDRESS: &str = "address:";
 
 /// The user that holds a part of a shared pool or table. For a client without a name, its address takes that place.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Owner(Arc<str>);
+///
+/// Owners with the same [text](Self::as_str) are equal.
+#[derive(Clone, Debug)]
+pub struct Owner(Arc<Details>);
+
+#[derive(Debug)]
+struct Details {
+    text: String,
+    identity: Option<Identity>,
+}
 
 impl Owner {
     /// The owner of what this client takes.
@@ -20,30 +30,74 @@ impl Owner {
         if identity.is_anonymous() { Self::at(address) } else { Self::user(&identity.name) }
     }
 
+    /// The same owner in the requests of this client.
+    #[must_use]
+    pub fn with_identity(&self, identity: Identity) -> Self {
+        Self(Arc::new(Details { text: self.0.text.clone(), identity: Some(identity) }))
+    }
+
+    fn from_text(text: String) -> Self {
+        Self(Arc::new(Details { text, identity: None }))
+    }
+
+    /// The client of a request, for a right that follows only from the content of its messages. It is neither stored
+    /// nor sent, because the server that has the client decides.
+    pub fn identity(&self) -> Option<&Identity> {
+        self.0.identity.as_ref()
+    }
+
     /// A user.
     pub fn user(name: &str) -> Self {
-        Self(format!("{USER}{name}").into())
+        Self::from_text(format!("{USER}{name}"))
     }
 
     /// The clients without a name at an address.
     pub fn at(address: IpAddr) -> Self {
         let network = Network::of_client(address).to_string();
-        Self(format!("{ADDRESS}{}", network.strip_suffix("/32").unwrap_or(&network)).into())
+        Self::from_text(format!("{ADDRESS}{}", network.strip_suffix("/32").unwrap_or(&network)))
     }
 
     /// The owner that [`Self::as_str`] has written. `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
-        (text.starts_with(USER) || text.starts_with(ADDRESS)).then(|| Self(text.into()))
+        (text.starts_with(USER) || text.starts_with(ADDRESS)).then(|| Self::from_text(text.to_owned()))
     }
 
     /// The form in which an owner is stored and sent: `user:ada` or `address:10.0.0.7`.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.0.text
     }
 
     /// The user's name. `None` for an address.
     pub fn user_name(&self) -> Option<&str> {
-        self.0.strip_prefix(USER)
+        self.as_str().strip_prefix(USER)
+    }
+}
+
+impl PartialEq for Owner {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0.text == other.0.text
+    }
+}
+
+impl Eq for Owner {}
+
+impl Hash for Owner {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.text.hash(state);
+    }
+}
+
+impl Ord for Owner {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.text.cmp(&other.0.text)
+    }
+}
+
+impl PartialOrd for Owner {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -51,7 +105,7 @@ impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.user_name() {
             Some(name) => write!(f, "the user `{}`", name.escape_debug()),
-            None => write!(f, "the address {}", self.0.trim_start_matches(ADDRESS).escape_debug()),
+            None => write!(f, "the address {}", self.as_str().trim_start_matches(ADDRESS).escape_debug()),
         }
     }
 }

@@ -65,8 +65,8 @@ impl Node {
         let mut told = self.access.version.subscribe();
         // After the time, the answer shows the older version.
         let _ = tokio::time::timeout(ACCESS_PATIENCE, told.wait_for(|version| *version >= version_min)).await;
-        let follower = self.access.follower.lock().as_ref().and_then(|(follower, _)| follower.upgrade());
-        follower
+        self.access
+            .follower()
             .map_or_else(|| AccessStanding { version: *told.borrow(), ..AccessStanding::default() }, |it| it.standing())
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use liftbridge_auth::AccessState;
+use liftbridge_auth::{AccessState, Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -14,6 +14,9 @@ pub trait AccessFollower: Send + Sync {
 
     /// What the server decides by.
     fn standing(&self) -> AccessStanding;
+
+    /// Whether a client may read the schemas of a subject now.
+    fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;
 }
 
 /// What a server decides by.
@@ -34,6 +37,13 @@ pub(crate) struct AccessNews {
     pub(crate) follower: Mutex<Option<(Weak<dyn AccessFollower>, u64)>>,
     /// The version that the follower has.
     pub(crate) version: watch::Sender<u64>,
+}
+
+impl AccessNews {
+    /// `None` while the server starts.
+    pub(crate) fn follower(&self) -> Option<Arc<dyn AccessFollower>> {
+        self.follower.lock().as_ref().and_then(|(follower, _)| follower.upgrade())
+    }
 }
 
 impl fmt::Debug for AccessNews {

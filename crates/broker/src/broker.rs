@@ -6,6 +6,7 @@ mod propose;
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
+use liftbridge_pool::ComputePool;
 use liftbridge_types::{BrokerId, PartitionId};
 
 use crate::cluster::Patience;
@@ -101,6 +102,11 @@ impl Broker {
     /// The tables and pools that all users share, for health, the metrics and the log.
     pub fn shared_tables(&self) -> &SharedTables {
         &self.node.shared_tables
+    }
+
+    /// The threads for all work whose cost a client chooses.
+    pub fn compute(&self) -> &ComputePool {
+        &self.node.compute
     }
 
     /// This broker's id. The id stored on the volume wins over an id that was configured later.

@@ -12,6 +12,7 @@ use liftbridge_groups::cursors::PartitionExtent;
 use liftbridge_groups::members::{MEMBERS, Memberships};
 use liftbridge_keeper::SharedTables;
 use liftbridge_partition::RunState;
+use liftbridge_pool::ComputePool;
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, offsets_in_gaps};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -63,6 +64,7 @@ pub(crate) struct Node {
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
     pub(crate) queues: LedQueues,
+    pub(crate) compute: ComputePool,
     pub(crate) schemas: crate::schema_state::SchemaState,
     /// The links to other clusters, once they run.
     pub(crate) links: OnceLock<Weak<dyn LinkService>>,

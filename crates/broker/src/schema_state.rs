@@ -1,5 +1,6 @@
 //! What one server holds of schemas: its copy of the cluster's registry, and the schemas that it has compiled.
 
+mod compiled;
 mod known;
 mod own_copy;
 
@@ -8,18 +9,21 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use liftbridge_pool::{Pool, Purpose};
 use liftbridge_schemas::Found;
 use liftbridge_types::{RegisteredSchema, SchemaName};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use self::compiled::Compiled;
 pub(crate) use self::known::Known;
 pub(crate) use self::own_copy::{Followed, MEMORY, OwnCopy, Round};
 
-/// How many schemas are compiled or compared at a time, and how many requests an outside registry gets at a time.
-const COMPUTATIONS_MAX: usize = 2;
+/// How many requests an outside registry gets at a time.
 const REQUESTS_MAX: usize = 16;
+
+const WRITING: Purpose = Purpose { label: "schema_changes", refusal: "other changes of the registry came first" };
 
 /// A registry of another product. Its errors are texts for operators.
 pub trait OutsideRegistry: Debug + Send + Sync {
@@ -91,14 +95,12 @@ pub(crate) struct SchemaState {
     pub(crate) config: SchemasConfig,
     pub(crate) copy: OwnCopy,
     pub(crate) known: Mutex<Known>,
+    pub(crate) compiled: Mutex<Compiled>,
     /// The last question about each name. It is locked during the next one.
     pub(crate) attempts: Mutex<BTreeMap<SchemaName, Arc<tokio::sync::Mutex<Option<Attempt>>>>>,
     pub(crate) requests: Semaphore,
-    pub(crate) computations: Arc<Semaphore>,
-    /// The turns of rows with a costly schema.
-    pub(crate) encodings: Semaphore,
-    /// This server's changes take turns, so that they do not spoil each other's offsets.
-    pub(crate) writing: tokio::sync::Mutex<()>,
+    /// It has one place, so that this server's changes do not spoil each other's offsets. Users take turns at it.
+    pub(crate) writing: Pool,
     /// Why the last request to an outside registry has failed.
     pub(crate) outage: Mutex<Option<String>>,
     /// Which server uses another registry.
@@ -111,11 +113,10 @@ impl SchemaState {
             config,
             copy: OwnCopy::default(),
             known: Mutex::default(),
+            compiled: Mutex::default(),
             attempts: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
-            computations: Arc::new(Semaphore::new(COMPUTATIONS_MAX)),
-            encodings: Semaphore::new(COMPUTATIONS_MAX),
-            writing: tokio::sync::Mutex::default(),
+            writing: Pool::new(WRITING, 1, 0),
             outage: Mutex::default(),
             disagreement: Mutex::default(),
         }

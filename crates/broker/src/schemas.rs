@@ -9,10 +9,12 @@ mod decoding;
 mod following;
 mod intake;
 mod lookups;
+mod walk;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::SCHEMAS_LEVEL;
 use liftbridge_schemas::{Code, Registry, RegistryError};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -22,8 +24,9 @@ pub use self::asking::SubjectVersions;
 pub use self::changing::ChangeSchemas;
 pub use self::decoding::Decoding;
 pub(crate) use self::following::follow_schemas;
+pub(crate) use self::intake::Unready;
 pub use self::intake::{Checked, Intake};
-pub(crate) use self::intake::{Unready, Walk};
+pub(crate) use self::walk::Walk;
 use crate::broker::SchemaCalls;
 use crate::node::Node;
 use crate::schema_state::{RegistrySource, SchemasConfig};
@@ -62,16 +65,17 @@ impl<'a> SchemaCalls<'a> {
         Some(own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
-    /// Runs work that can take long, such as compiling and comparing.
+    /// Compiles, compares or lists schemas as one job of the [compute pool](crate::Broker::compute).
     ///
     /// # Errors
     /// Those of `work`.
     pub async fn compute<T: Send + 'static>(
         self,
+        owner: Option<&Owner>,
         work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
-        let turn = Arc::clone(&self.node.schemas.computations).acquire_owned().await;
-        let done = liftbridge_partition::spawn_blocking(move || (work(), turn).0).await;
+        // The libraries that compile schemas trust their input more than a server can.
+        let done = self.node.compute.run(owner, || catch_unwind(AssertUnwindSafe(work))).await;
         done.unwrap_or_else(|_| Err(Code::BadSchema.because("the schema cannot be processed: see the server's log")))
     }
 

@@ -13,7 +13,7 @@ use metrics::counter;
 
 use crate::arrival::Door;
 use crate::clock::now;
-use crate::gate::{Gate, Shared};
+use crate::gate::{Gate, Shared, View};
 use crate::logins::Login;
 use crate::metrics::DENIED;
 use crate::needs::{Governed, Need, shortened};
@@ -62,7 +62,10 @@ impl Tally {
 impl Caller {
     pub(crate) fn new(gate: Gate, door: Door, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
         let standing = ArcSwap::from_pointee(standing_of(&gate.0, &actor, &login, client_id.as_deref()));
-        let owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
+        let mut owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
+        if rules_apply_to(door, &standing.load().view) {
+            owner = owner.with_identity(actor.identity.clone());
+        }
         Self(Arc::new(Client { gate, door, actor, login, owner, client_id, standing }))
     }
 
@@ -222,9 +225,8 @@ impl Caller {
         standing.ended.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether rules apply. Casbin files say nothing about the NATS endpoint, which has its own permissions.
     fn is_checked(&self, standing: &Standing) -> bool {
-        standing.view.mode != AccessMode::Open && !(self.0.door == Door::Nats && standing.view.file.is_some())
+        standing.view.mode != AccessMode::Open && rules_apply_to(self.0.door, &standing.view)
     }
 
     /// Decides a request. Records it if it is denied. If it passes, the caller counts it.
@@ -298,4 +300,9 @@ fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&s
         gate.uptime(),
     );
     Standing { ended, allowances, ..Standing::new(gate, view, Identity { groups, ..actor.identity.clone() }) }
+}
+
+/// Casbin files say nothing about the NATS endpoint, which has its own permissions.
+fn rules_apply_to(door: Door, view: &View) -> bool {
+    door != Door::Nats || view.file.is_none()
 }

@@ -18,8 +18,10 @@ use crate::config::GateConfig;
 use crate::denials::Denials;
 use crate::logins::Logins;
 use crate::metrics::POLICY_VERSION;
+use crate::needs::to_read;
 use crate::refusal::Refusal;
 use crate::room::Pools;
+use crate::standing::Standing;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
 #[derive(Clone, Debug)]
@@ -226,6 +228,12 @@ impl AccessFollower for Shared {
             }
             view.state = state;
         });
+    }
+
+    fn may_read_subject(&self, client: &Identity, subject: &str) -> bool {
+        let view = self.view();
+        view.mode != AccessMode::Enforce
+            || Standing::new(self, view, self.logins.remote_users.with_present_groups(client)).allows(to_read(subject))
     }
 
     fn standing(&self) -> AccessStanding {

@@ -133,6 +133,7 @@ pub(crate) fn to_read(subject: &str) -> Need<'_> {
 }
 
 /// The rights for the subjects that these configs give a stream. Its refusals name the fields of their schemas.
+/// A subject with `@` follows from each message, so the broker holds it against the rights of that message's publisher.
 fn to_check_by(configs: &TopicConfigs) -> impl Iterator<Item = Need<'_>> {
     let named =
         configs.iter().filter(|(name, _)| [SchemaSettings::SUBJECT, SchemaSettings::KEY_SUBJECT].contains(name));

@@ -54,6 +54,15 @@ impl RemoteUsers {
         }))
     }
 
+    /// A client with the groups that its store has last named, which may differ from those of its login.
+    pub(crate) fn with_present_groups(&self, client: &Identity) -> Identity {
+        let without_groups = Identity { groups: Arc::default(), ..client.clone() };
+        match self.0.lock().get(&without_groups) {
+            Some(user) => Identity { groups: user.groups().unwrap_or_default(), ..without_groups },
+            None => client.clone(),
+        }
+    }
+
     /// The users that have a login. The others are forgotten once their answer no longer counts.
     pub(crate) fn logged_in(&self, now: Duration) -> Vec<Arc<RemoteUser>> {
         let mut users = self.0.lock();

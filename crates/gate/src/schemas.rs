@@ -1,6 +1,8 @@
 //! Requests about schemas. The subjects `X-value` and `X-key` count as the stream `X`, and any other subject as a
 //! stream of its own name. All doors come here, so they agree.
 
+use std::sync::Arc;
+
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::{Broker, ChangeSchemas, Decoding, Record, SubjectVersions};
 use liftbridge_schemas::confluent::ConfigJson;
@@ -158,7 +160,7 @@ impl Caller {
         only: Option<Entry>,
     ) -> Result<Vec<String>, RegistryError> {
         let view = self.registry(broker, Some(&asked.subject)).await?;
-        broker.schemas().compute(move || view.conflicts(&asked, only)).await
+        broker.schemas().compute(Some(self.owner()), move || view.conflicts(&asked, only)).await
     }
 
     /// Changes the registry, and records that.
@@ -182,8 +184,8 @@ impl Caller {
         }
     }
 
-    /// The schemas for messages that the client has read.
-    pub async fn decoding(&self, broker: &Broker, stream: &str, records: &[Record]) -> Decoding {
+    /// The schemas for the first of some messages that the client has read.
+    pub async fn decoding(&self, broker: &Broker, stream: &str, records: &Arc<[Record]>) -> Decoding {
         let request = Authorized::by_gate((), self.owner());
         broker.schemas().decoding(&request, stream, records, self.may_read_subject()).await
     }

@@ -55,6 +55,16 @@ impl Caller {
         self.gate().pools.lanes.of(self.owner()).take(task)
     }
 
+    /// A claim on memory for what the server makes of the client's requests, such as tasks and unpacked messages.
+    pub fn claim(&self) -> Claim {
+        self.gate().pools.requests.claim(Some(self.owner()))
+    }
+
+    /// A claim on memory for messages that wait until the client reads them.
+    pub fn claim_for_deliveries(&self) -> Claim {
+        self.gate().pools.deliveries.claim(Some(self.owner()))
+    }
+
     /// Whether the client has a name, or may do something without one.
     pub fn is_welcome(&self) -> bool {
         !self.identity().is_anonymous() || self.may(WELCOME)
@@ -95,7 +105,12 @@ impl Visitor {
 
     /// A claim on another pool, with the connection's allowance.
     pub fn claim_in(&self, pool: &Pool, owner: &Owner) -> Claim {
-        pool.claim(Some(owner)).with(&self.room().allowance)
+        self.with_allowance(pool.claim(Some(owner)))
+    }
+
+    /// Lets an empty claim use the connection's allowance.
+    pub fn with_allowance(&self, claim: Claim) -> Claim {
+        claim.with(&self.room().allowance)
     }
 
     /// Makes a claim that of the request's client, now that it is known.

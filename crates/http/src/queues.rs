@@ -6,21 +6,32 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use liftbridge_broker::{Classified, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
+use liftbridge_broker::{
+    Classified, Decoding, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, record_memory_bytes,
+};
 use liftbridge_gate::{QueueRefusal, Taken};
+use liftbridge_pool::Claim;
 use liftbridge_queues::{QueueError, Verdict};
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::{Instant, timeout_at};
 
-use crate::context::{Api, name_in};
+use crate::context::{Api, Caller, name_in};
 use crate::login::Asker;
 use crate::parameters::{Known, Parameters};
 use crate::publish::RequestBody;
-use crate::read::{Values, write_message};
+use crate::read::{DecodeStep, DecodedJson, Values, write_message};
 use crate::refusal::{Code, Refusal, json_line};
 
 /// The most bytes of the body of a `settle`.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// A take with decoded values is full at this size.
+const DECODED_BYTES_TARGET: usize = 1024 * 1024;
+
+/// How long a take waits for its first decoded value, and for the further ones. Their locks are running meanwhile.
+const FIRST_VALUE_TIME_MAX: Duration = Duration::from_secs(10);
+const FURTHER_VALUES_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// One element of that body.
 #[derive(Deserialize)]
@@ -53,22 +64,78 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         parameters.number("limit", 1..=TAKE_MESSAGES_MAX.into())?.and_then(|it| it.try_into().ok()).unwrap_or(1);
     let wait = Duration::from_secs(parameters.number("wait", 0..=TAKE_WAIT_MAX.as_secs())?.unwrap_or(0));
     let values = Values::of(&mut parameters)?;
-    let (caller, name) = (api.caller(&Asker::of(head)).await?, name_in(head));
+    let asker = Asker::of(head);
+    let caller = api.caller(&asker).await?;
+    let name = name_in(head);
     let taking = api.lifetime.stopping.run_until_cancelled(caller.gate.take(&caller.broker, &name, limit, wait));
     let Taken { messages, lock } = taking.await.ok_or_else(Refusal::stopping)??;
+    let mut unsent = Unsent { caller: &caller, messages };
+    let mut decoded = DecodedValues::default();
+    let mut count = unsent.messages.len();
+    if values == Values::Decoded {
+        let mut memory = asker.visitor()?.with_allowance(caller.gate.claim());
+        // The messages may have to wait for a thread.
+        if !memory.try_resize(unsent.messages.iter().map(|it| record_memory_bytes(&it.record)).sum()) {
+            return Err(memory.refuse().into());
+        }
+        decoded = Box::pin(decode_first(&caller, &unsent.messages, &memory)).await?;
+        count = decoded.values.len();
+    }
+    let mut decoded_values = decoded.values.into_iter();
     let mut json = br#"{"messages":["#.to_vec();
-    for (number, TakenMessage { ticket, tries, route, record }) in messages.iter().enumerate() {
+    for (number, TakenMessage { ticket, tries, route, record }) in unsent.messages.drain(..count).enumerate() {
         let (comma, stream, partition) =
             (if number > 0 { "," } else { "" }, json!(route.stream.as_str()), route.partition);
         let start =
             format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
         json.extend_from_slice(start.as_bytes());
-        let decoding = values.decoding(&caller, route.stream.as_str(), std::slice::from_ref(record)).await;
-        write_message(record, &route.partition_subject, values, decoding.and_then(|it| it.decode(record)), &mut json);
+        write_message(&record, &route.partition_subject, values, decoded_values.next().flatten(), &mut json);
         json.push(b'}');
     }
     json.extend_from_slice(format!("],\"lock_ms\":{}}}\n", lock.as_millis()).as_bytes());
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
+}
+
+/// Messages that are taken, and not in the answer. They go back to their queue, and their tries do not count.
+struct Unsent<'a> {
+    caller: &'a Caller,
+    messages: Vec<TakenMessage>,
+}
+
+impl Drop for Unsent<'_> {
+    fn drop(&mut self) {
+        self.caller.broker.queues().release(&self.messages);
+    }
+}
+
+#[derive(Default)]
+struct DecodedValues {
+    values: Vec<DecodedJson>,
+    memory: Vec<Claim>,
+}
+
+/// The values of as many of the first messages as fit into one answer.
+async fn decode_first(caller: &Caller, messages: &[TakenMessage], memory: &Claim) -> Result<DecodedValues, Refusal> {
+    let mut decoded = DecodedValues::default();
+    let mut deadline = Instant::now() + FIRST_VALUE_TIME_MAX;
+    while let rest @ [next, ..] = &messages[decoded.values.len()..]
+        && let Some(bytes_target) = DECODED_BYTES_TARGET.checked_sub(decoded.memory.iter().map(Claim::size).sum())
+    {
+        let stream = next.route.stream.as_str();
+        let records =
+            rest.iter().take_while(|it| it.route.stream.as_str() == stream).map(|it| it.record.clone()).collect();
+        let step = DecodeStep { caller, stream, records, memory: memory.another(), bytes_target };
+        match timeout_at(deadline, step.run(Decoding::decode)).await {
+            Ok(outputs) => {
+                decoded.values.extend(outputs.each);
+                decoded.memory.push(outputs.memory);
+            }
+            Err(_) if decoded.values.is_empty() => return Err(memory.refuse().into()),
+            Err(_) => break,
+        }
+        deadline = deadline.min(Instant::now() + FURTHER_VALUES_TIME_MAX);
+    }
+    Ok(decoded)
 }
 
 /// No quota delays it: the locks would end meanwhile.

@@ -1,6 +1,7 @@
 //! `GET /v1/streams/{stream}/messages`: one URL, read as JSON, as NDJSON, as Server-Sent Events or by WebSocket.
 
 mod condition;
+mod decoder;
 mod events;
 mod filter;
 mod item;
@@ -13,6 +14,7 @@ mod socket;
 mod source;
 mod window;
 
+pub(crate) use decoder::{DecodeStep, DecodedJson};
 pub(crate) use item::{Values, write_message};
 
 use std::sync::Arc;

@@ -31,7 +31,7 @@ const ROOTS: &[&str] =
 /// The body of a good answer.
 enum Answer {
     Json(Value),
-    /// A schema alone.
+    /// A schema alone, or JSON that is written already.
     Text(String),
 }
 
@@ -139,11 +139,11 @@ async fn route(call: &Call, method: &str, path: &[&str]) -> Answered {
         ("GET", ["associations", ..]) => json!([]),
         ("GET", ["schemas", "types"]) => json!(Vec::from_iter(SchemaType::ALL.iter().map(|it| it.name()))),
         ("GET", ["v1", "metadata", "id"]) => reading::cluster_id(call)?,
-        ("GET", ["schemas"]) => reading::schemas(call).await?,
+        ("GET", ["schemas"]) => return reading::schemas(call).await,
         ("GET", ["schemas", kind @ ("ids" | "guids"), id, rest @ ..]) if rest.len() < 2 => {
             return reading::by_id(call, kind, id, rest.first().copied()).await;
         }
-        ("GET", ["subjects"]) => reading::subjects(call).await?,
+        ("GET", ["subjects"]) => return reading::subjects(call).await,
         ("GET", ["subjects", subject, "versions"]) => reading::versions(call, subject).await?,
         ("GET", ["subjects", subject, "versions", version, rest @ ..]) if rest.len() < 2 => {
             return reading::version(call, subject, version, rest.first().copied()).await;

@@ -84,6 +84,7 @@ const CONSUMER_HEARTBEAT: i16 = m::consumer_group_heartbeat::Request::API.key;
 const SHARE_HEARTBEAT: i16 = m::share_group_heartbeat::Request::API.key;
 const SHARE_FETCH: i16 = m::share_fetch::Request::API.key;
 const SHARE_ACKNOWLEDGE: i16 = m::share_acknowledge::Request::API.key;
+const LIST_TRANSACTIONS: i16 = m::list_transactions::Request::API.key;
 const SYNC_GROUP: i16 = m::sync_group::Request::API.key;
 
 pub(crate) fn is_produce(frame: &[u8]) -> bool {
@@ -97,11 +98,11 @@ pub(crate) fn room_to_decode(frame: &[u8]) -> usize {
     if is_plain { frame.len() } else { frame.len() + ALLOWANCE_BYTES }
 }
 
-/// Whether the request in this frame may wait for other clients. Its client may leave meanwhile.
+/// Whether the request in this frame may wait for other clients, or for costly work. Its client may leave meanwhile.
 pub(crate) fn may_wait_long(frame: &[u8]) -> bool {
-    frame
-        .first_chunk()
-        .is_some_and(|key| matches!(i16::from_be_bytes(*key), FETCH | SHARE_FETCH | JOIN_GROUP | SYNC_GROUP))
+    frame.first_chunk().is_some_and(|key| {
+        matches!(i16::from_be_bytes(*key), FETCH | SHARE_FETCH | JOIN_GROUP | SYNC_GROUP | LIST_TRANSACTIONS)
+    })
 }
 
 /// A request that waits for other clients ends with its login. Kafka has no code for that, so the connection is closed.

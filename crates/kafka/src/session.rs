@@ -17,6 +17,7 @@ use tracing::warn;
 use crate::calls::{FetchSession, Sequences};
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::name_pattern::NamePattern;
 use crate::offer::Offer;
 use crate::topics::{Nodes, topic_name};
 use sasl::Sasl;
@@ -217,6 +218,20 @@ impl Client {
             stream if self.sees(stream.name.as_str()) => Ok(stream),
             _ => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         }
+    }
+
+    /// The items whose whole name matches a pattern of the client.
+    pub(crate) async fn matching<T: Send + 'static>(
+        &self,
+        pattern: String,
+        items: Vec<T>,
+        name_of: fn(&T) -> &str,
+    ) -> Result<Vec<T>, Failure> {
+        let compute = self.broker().compute();
+        let compiled = compute.run(Some(self.caller.owner()), move || NamePattern::compile(&pattern)).await;
+        let pattern = compiled.map_err(|invalid| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, invalid))?;
+        let found = compute.matching(self.caller.owner(), items, move |item| pattern.matches(name_of(item))).await;
+        found.map_err(|too_costly| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, too_costly))
     }
 
     /// The topics in a list of all topics. The servers' own streams are not among them.

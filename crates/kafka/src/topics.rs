@@ -5,7 +5,6 @@ use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamId, StreamName};
 
 use crate::failure::Failure;
-use crate::name_pattern::NamePattern;
 
 /// The stream name of a topic. Streams may have other characters, and Kafka's clients do not see those streams.
 pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
@@ -24,17 +23,6 @@ pub(crate) fn check_not_reserved(name: &str) -> Result<(), Failure> {
     let text =
         format!("`{name}` is a topic of Kafka's brokers, and does not exist here: ask for the offsets of groups");
     Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
-}
-
-/// A client's pattern for whole names of topics or transactions.
-pub(crate) fn name_pattern(pattern: &str) -> Result<NamePattern, Failure> {
-    NamePattern::compile(pattern).map_err(|error| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))
-}
-
-impl NamePattern {
-    pub(crate) fn is_match(&self, name: &[u8]) -> bool {
-        str::from_utf8(name).is_ok_and(|name| self.matches(name))
-    }
 }
 
 /// Makes topic ids of stream ids. The upper half stands for the cluster, so that a client notices another cluster at

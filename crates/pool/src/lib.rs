@@ -11,8 +11,10 @@
 //! | `entrance` | the connections of one listener, before and after their login |
 //! | `pace` | the deadline of a request that has not arrived completely |
 //! | `turns` | the processors: one user's ready tasks do not queue in front of all others |
+//! | `compute` | the threads for work whose cost a client chooses |
 
 mod claim;
+mod compute;
 mod entrance;
 mod ledger;
 mod pace;
@@ -20,6 +22,7 @@ mod pool;
 mod turns;
 
 pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
+pub use compute::{ComputePool, TimeSlice};
 pub use entrance::{ACCEPT_RETRY, Entrance, EntranceConfig, Place};
 pub use pace::{Pace, TooSlow};
 pub use pool::{Full, Pool, Purpose, describe_metrics};

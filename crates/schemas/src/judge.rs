@@ -44,7 +44,8 @@ impl PartRule {
         self.pieces.join(record_name)
     }
 
-    pub(crate) fn names_record(&self) -> bool {
+    /// Whether the subject depends on the record. Then each message chooses its subject.
+    pub fn names_record(&self) -> bool {
         self.pieces.len() > 1
     }
 

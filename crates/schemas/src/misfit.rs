@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use liftbridge_types::is_unprintable;
 use thiserror::Error;
 
 use crate::limits::{DEPTH_MAX, ITEMS_MAX, JSON_BYTES_MAX};
@@ -103,7 +104,7 @@ impl std::error::Error for Misfit {}
 
 /// A short text without control characters.
 fn cut(text: &str, characters_max: usize) -> String {
-    let mut characters = text.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let mut characters = text.chars().map(|it| if is_unprintable(it) { ' ' } else { it });
     let mut start: String = characters.by_ref().take(characters_max).collect();
     start.extend(characters.next().map(|_| '…'));
     start

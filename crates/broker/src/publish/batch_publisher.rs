@@ -116,7 +116,11 @@ impl BatchPublisher {
     }
 
     fn intake(&self) -> Option<Intake> {
-        Intake::of(&self.broker, &*self.broker.node.replicas.streams.get_by_id(self.target.stream.id)?)
+        Intake::of(
+            &self.broker,
+            &*self.broker.node.replicas.streams.get_by_id(self.target.stream.id)?,
+            self.sender.as_ref(),
+        )
     }
 
     /// What the stream accepts now.

@@ -86,7 +86,7 @@ impl Bursts {
             None => Some((publish, reply())),
         };
         let Some((publish, reply)) = unparked else { return };
-        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition));
+        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, owner));
         let checked = Intake::check_now(intake.as_mut(), &publish);
         burst.messages.belongs_to(owner);
         let cost = match checked {

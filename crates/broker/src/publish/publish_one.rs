@@ -58,10 +58,12 @@ impl PublishCalls<'_> {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
-        let checked = match Intake::check(Intake::of(self.broker, &target.stream).as_mut(), request, None).await {
+        let mut intake = Intake::of(self.broker, &target.stream, owner.as_ref());
+        let checked = match Intake::check(intake.as_mut(), request, None).await {
             Ok(checked) => checked,
             Err(refusal) => return reply.answer(Err(refusal)),
         };
+        drop(intake);
         let request = checked.get();
         self.broker.streams().resume_all(&target.stream).await;
         let reply = match request.stamp {
@@ -195,7 +197,7 @@ impl PublishCalls<'_> {
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = match Intake::check(self.intake_of(partition).as_mut(), request, None).await {
+            let mut burst = match Intake::check(self.intake_of(partition, owner).as_mut(), request, None).await {
                 Ok(checked) => Burst::of(owner, checked, reply),
                 Err(refusal) => {
                     reply.answer(Err(refusal));
@@ -213,8 +215,8 @@ impl PublishCalls<'_> {
     }
 
     /// The checks for messages that reach a partition by its subject.
-    pub(super) fn intake_of(self, partition: &LocalPartition) -> Option<Intake> {
-        Intake::of(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?)
+    pub(super) fn intake_of(self, partition: &LocalPartition, client: Option<&Owner>) -> Option<Intake> {
+        Intake::of(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?, client)
     }
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether

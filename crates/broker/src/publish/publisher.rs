@@ -102,7 +102,7 @@ impl Publisher {
         };
         if is_first {
             self.others = self.broker.node.others(target);
-            self.intake = Intake::of(&self.broker, &target.stream);
+            self.intake = Intake::of(&self.broker, &target.stream, request.owner());
         }
         if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
             return refuse(reply, refusal);
@@ -150,7 +150,7 @@ impl Publisher {
         if self.target.is_none()
             && let Ok(target) = self.target_of(request.request())
         {
-            self.intake = Intake::of(&self.broker, &target.stream);
+            self.intake = Intake::of(&self.broker, &target.stream, request.owner());
             self.others = self.broker.node.others(self.target.insert(target));
         }
         let place = self.target.as_ref().zip(request.request().stamp);

@@ -88,7 +88,7 @@ impl QueueCalls<'_> {
                 let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
                 let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
                 // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
-                let mut intake = Intake::of(self.broker, &target.stream).filter(|_| returns);
+                let mut intake = Intake::of(self.broker, &target.stream, None).filter(|_| returns);
                 match Intake::check(intake.as_mut(), request, None).await {
                     Ok(checked) => {
                         let burst = Burst::of(None, checked, reply);

@@ -138,7 +138,7 @@ impl QueueCalls<'_> {
                     let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
                     let copy = revived(&letter.record, &self.copy_id(queue, &letter));
                     // A letter that no longer fits the stream's schema stays, and must not hold up the others.
-                    if let Some(mut intake) = Intake::rehearsing(self.broker, &stream)
+                    if let Some(mut intake) = Intake::rehearsing(self.broker, &stream, None)
                         && let Err(PublishError::Schema { .. }) = intake.rehearse(&copy).await
                     {
                         found.letters.push(letter);

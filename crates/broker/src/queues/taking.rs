@@ -65,10 +65,7 @@ struct Gathered {
 
 impl Drop for Gathered {
     fn drop(&mut self) {
-        let (broker, queue, settlements) = (self.broker.clone(), self.queue, Vec::from_iter(releases(&self.handouts)));
-        if !settlements.is_empty() {
-            self.broker.node.runtime.spawn(async move { broker.queues().settle_at_leaders(queue, settlements).await });
-        }
+        self.broker.queues().settle_in_background(self.queue, releases(&self.handouts).collect());
     }
 }
 
@@ -195,6 +192,21 @@ impl QueueCalls<'_> {
         }
         let settlements = verdicts.into_iter().map(|(ticket, verdict)| Settlement::of(ticket, verdict));
         Ok(self.settle_at_leaders(queue.id, settlements.collect()).await)
+    }
+
+    /// Gives back messages of one take that do not reach their member. Their tries do not count.
+    pub fn release(self, messages: &[TakenMessage]) {
+        if let Some(first) = messages.first() {
+            let settlements = messages.iter().map(|message| Settlement::of(message.ticket, Verdict::Release));
+            self.settle_in_background(first.ticket.queue, settlements.collect());
+        }
+    }
+
+    fn settle_in_background(self, queue: u64, settlements: Vec<Settlement>) {
+        if !settlements.is_empty() {
+            let broker = self.broker.clone();
+            self.node.runtime.spawn(async move { broker.queues().settle_at_leaders(queue, settlements).await });
+        }
     }
 
     async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<SettleResult> {

@@ -1,9 +1,9 @@
 //! The answers of the registry that this server keeps, with their compiled schemas.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use liftbridge_schemas::{Found, Schema};
+use liftbridge_schemas::Found;
 use liftbridge_types::{Offset, SchemaName};
 use tokio::time::Instant;
 
@@ -16,8 +16,6 @@ const VERSION_BYTES: usize = 96;
 #[derive(Debug, Default)]
 pub(crate) struct Known {
     answers: BTreeMap<SchemaName, Kept>,
-    /// Several names share a schema.
-    compiled: BTreeMap<i32, Weak<Schema>>,
     bytes: usize,
     use_count: u64,
     /// The end of the own copy. Answers from before it are outdated.
@@ -50,13 +48,8 @@ impl Known {
         Some(kept)
     }
 
-    pub(crate) fn compiled(&self, id: i32) -> Option<Arc<Schema>> {
-        self.compiled.get(&id)?.upgrade()
-    }
-
     /// `end` is that of the copy which has given the answer.
     pub(crate) fn insert(&mut self, name: SchemaName, found: Option<Arc<Found>>, asked_at: Instant, end: Offset) {
-        self.compiled.extend(found.as_ref().and_then(|it| Some((it.id, Arc::downgrade(it.schema.as_ref().ok()?)))));
         self.use_count += 1;
         let kept = Kept { found, asked_at, refreshed_at: asked_at, end, used_as: self.use_count };
         self.bytes += kept.bytes();
@@ -76,6 +69,5 @@ impl Known {
             self.bytes -= all.pop().map_or(0, |(_, kept)| kept.bytes());
         }
         self.answers = BTreeMap::from_iter(all);
-        self.compiled.retain(|_, schema| schema.strong_count() > 0);
     }
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_schemas::{Answer, Bundle, Code, Found, RegistryError, Schema, View};
-use liftbridge_types::{Offset, RegisteredSchema, SchemaName};
+use liftbridge_types::{Offset, RegisteredSchema, SchemaDefinition, SchemaName};
 use tokio::time::{Instant, sleep_until};
 
 use crate::admin::time_registry;
 use crate::broker::{Broker, SchemaCalls};
-use crate::schema_state::{Attempt, OutsideRegistry, RegistrySource};
+use crate::schema_state::{Attempt, OutsideRegistry, RegistrySource, SchemaState};
 
 /// An outside registry is asked about one name at most once in this time.
 pub(super) const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,18 +67,9 @@ impl<'a> SchemaCalls<'a> {
         is_shown: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Result<Vec<SubjectVersions>, RegistryError> {
         let Some(outside) = self.outside() else {
-            let mut page = Vec::<SubjectVersions>::new();
-            for entry in View::new(self.registry(request).await?, is_shown).all_after(after, true) {
-                if page.last().is_none_or(|last| last.subject != entry.at.subject) {
-                    if page.len() == LISTED_MAX {
-                        break;
-                    }
-                    page.push(SubjectVersions { subject: entry.at.subject, ..SubjectVersions::default() });
-                }
-                let own = page.last_mut().expect("one was pushed if there was none");
-                if entry.is_deleted { &mut own.deleted_versions } else { &mut own.versions }.push(entry.at.version);
-            }
-            return Ok(page);
+            let view = View::new(self.registry(request).await?, is_shown);
+            let after = after.to_owned();
+            return self.compute(request.owner(), move || Ok(subjects_after(&view, &after))).await;
         };
         let describe = async |subject: String| {
             let versions = self.request(outside.versions(&subject, false)).await?;
@@ -105,19 +96,27 @@ impl<'a> SchemaCalls<'a> {
     }
 
     /// The answer for a check. Unless `needs_fresh`, a schema that is at hand is enough.
-    pub(super) async fn answer(self, name: SchemaName, needs_fresh: bool) -> Result<Answer, String> {
+    pub(super) async fn answer(
+        self,
+        name: SchemaName,
+        needs_fresh: bool,
+        owner: Option<Owner>,
+    ) -> Result<Answer, String> {
+        if !self.is_outside() {
+            return self.own_answer(name, needs_fresh, owner).await.map_err(|error| error.text);
+        }
         let broker = Broker::of(Arc::clone(self.node));
         // A task, because other requests wait for its turns, and its caller may not be polled.
-        let asking = tokio::spawn(async move {
-            match broker.schemas() {
-                calls if calls.is_outside() => calls.outside_answer(name, needs_fresh).await,
-                calls => calls.own_answer(name, needs_fresh).await.map_err(|error| error.text),
-            }
-        });
+        let asking = tokio::spawn(async move { broker.schemas().outside_answer(name, needs_fresh, owner).await });
         asking.await.map_err(|error| error.to_string())?
     }
 
-    async fn own_answer(self, name: SchemaName, needs_fresh: bool) -> Result<Answer, RegistryError> {
+    async fn own_answer(
+        self,
+        name: SchemaName,
+        needs_fresh: bool,
+        owner: Option<Owner>,
+    ) -> Result<Answer, RegistryError> {
         self.check_internal()?;
         let at_hand = || {
             let followed = self.node.schemas.copy.followed.lock();
@@ -129,21 +128,23 @@ impl<'a> SchemaCalls<'a> {
             self.catch_up().await?;
         }
         let (view, end, _) = at_hand();
-        let found = match view.registered(&name) {
-            Ok(registered) => {
-                let deleted_in =
-                    view.uses(registered.id, true).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
-                let bundle = view.bundle(&registered.definition).map_err(|error| error.text);
-                Some(Arc::new(Found { deleted_in, ..self.compiled(registered, bundle).await }))
-            }
-            Err(error) if error.code == Code::Unavailable => return Err(error),
-            Err(_) => None,
+        // Holding a compiled schema makes sure that it need not be compiled again on this thread.
+        let compiled = view.schema(&name).map(|stored| self.node.schemas.compiled.lock().get(stored.id));
+        let node = Arc::clone(self.node);
+        let compiler = owner.clone();
+        // The job itself keeps the answer. So a client that has timed out finds it at its next try.
+        let find = move || {
+            let found = node.schemas.find_in(&view, &name, compiler.as_ref())?;
+            node.schemas.known.lock().insert(name, found.clone(), asked_at, end);
+            Ok(Answer { found, is_fresh })
         };
-        self.node.schemas.known.lock().insert(name, found.clone(), asked_at, end);
-        Ok(Answer { found, is_fresh })
+        match &compiled {
+            Ok(None) => self.compute(owner.as_ref(), find).await,
+            Ok(Some(_)) | Err(_) => find(),
+        }
     }
 
-    async fn outside_answer(self, name: SchemaName, needs_fresh: bool) -> Result<Answer, String> {
+    async fn outside_answer(self, name: SchemaName, needs_fresh: bool, owner: Option<Owner>) -> Result<Answer, String> {
         let asked_at = Instant::now();
         let last = {
             let mut attempts = self.node.schemas.attempts.lock();
@@ -164,7 +165,7 @@ impl<'a> SchemaCalls<'a> {
             None => {}
         }
         let began = Instant::now();
-        let result = self.load_outside(&name).await;
+        let result = self.load_outside(&name, owner).await;
         if let Ok(found) = &result {
             self.node.schemas.known.lock().insert(name, found.clone(), began, Offset::ZERO);
         }
@@ -173,9 +174,9 @@ impl<'a> SchemaCalls<'a> {
         result.map(|found| Answer { found, is_fresh: true })
     }
 
-    async fn load_outside(self, name: &SchemaName) -> Result<Option<Arc<Found>>, String> {
+    async fn load_outside(self, name: &SchemaName, owner: Option<Owner>) -> Result<Option<Arc<Found>>, String> {
         let Some(registered) = self.ask_outside(name).await? else { return Ok(None) };
-        let is_compiled = self.node.schemas.known.lock().compiled(registered.id);
+        let is_compiled = self.node.schemas.compiled.lock().get(registered.id);
         let mut bundle = Ok(Bundle::new(registered.definition.clone()));
         while let Some(open) = bundle.as_mut().ok().filter(|_| is_compiled.is_none())
             && let Some(target) = open.missing()
@@ -185,30 +186,62 @@ impl<'a> SchemaCalls<'a> {
                 bundle = Err(invalid.to_string());
             }
         }
-        Ok(Some(Arc::new(self.compiled(registered, bundle).await)))
+        let node = Arc::clone(self.node);
+        let compiler = owner.clone();
+        let compile = move || node.schemas.with_compiled(registered, |_| bundle, compiler.as_ref());
+        let found = if is_compiled.is_some() { compile() } else { self.compute(owner.as_ref(), compile).await };
+        Ok(Some(Arc::new(found.map_err(|error| error.text)?)))
+    }
+}
+
+impl SchemaState {
+    /// A schema of the cluster's own registry. This takes long unless it is compiled already.
+    fn find_in(
+        &self,
+        view: &View,
+        name: &SchemaName,
+        owner: Option<&Owner>,
+    ) -> Result<Option<Arc<Found>>, RegistryError> {
+        let registered = match view.registered(name) {
+            Ok(registered) => registered,
+            Err(error) if error.code == Code::Unavailable => return Err(error),
+            Err(_) => return Ok(None),
+        };
+        let deleted_in = view.uses(registered.id, true).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
+        let found =
+            self.with_compiled(registered, |definition| view.bundle(definition).map_err(|error| error.text), owner)?;
+        Ok(Some(Arc::new(Found { deleted_in, ..found })))
     }
 
-    /// Compiles the schema, unless that was done before.
-    async fn compiled(
-        self,
-        RegisteredSchema { id, mut versions, .. }: RegisteredSchema,
-        bundle: Result<Bundle, String>,
-    ) -> Found {
-        let known = self.node.schemas.known.lock().compiled(id);
-        let schema = match (known, bundle) {
-            (Some(schema), _) => Ok(schema),
-            (None, Ok(bundle)) => {
-                let node = Arc::clone(self.node);
-                // Another request may compile it while this one waits for its turn.
-                let compile = move || {
-                    let known = node.schemas.known.lock().compiled(id);
-                    Ok(known.map_or_else(|| Schema::compile(&bundle).map(Arc::new), Ok)?)
-                };
-                self.compute(compile).await.map_err(|it| it.text)
-            }
-            (None, Err(reason)) => Err(reason),
-        };
+    /// Compiles the schema, unless that was done before. Fails if its user has no memory for it.
+    fn with_compiled(
+        &self,
+        RegisteredSchema { id, mut versions, definition, .. }: RegisteredSchema,
+        bundle_of: impl FnOnce(&SchemaDefinition) -> Result<Bundle, String>,
+        owner: Option<&Owner>,
+    ) -> Result<Found, RegistryError> {
+        let compile = || Schema::compile(&bundle_of(&definition)?).map_err(|invalid| RegistryError::from(invalid).text);
+        let known = self.compiled.lock().get(id);
+        let mut schema = known.map_or_else(|| compile().map(Arc::new), Ok);
+        if let Ok(schema) = &mut schema {
+            *schema = self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::Unavailable.because(full))?;
+        }
         versions.sort();
-        Found { id, versions, deleted_in: Vec::new(), schema }
+        Ok(Found { id, versions, deleted_in: Vec::new(), schema })
     }
+}
+
+fn subjects_after(view: &View, after: &str) -> Vec<SubjectVersions> {
+    let mut page = Vec::<SubjectVersions>::new();
+    for entry in view.all_after(after, true) {
+        if page.last().is_none_or(|last| last.subject != entry.at.subject) {
+            if page.len() == LISTED_MAX {
+                break;
+            }
+            page.push(SubjectVersions { subject: entry.at.subject, ..SubjectVersions::default() });
+        }
+        let own = page.last_mut().expect("one was pushed if there was none");
+        if entry.is_deleted { &mut own.deleted_versions } else { &mut own.versions }.push(entry.at.version);
+    }
+    page
 }

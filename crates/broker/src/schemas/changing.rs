@@ -45,7 +45,7 @@ impl SchemaCalls<'_> {
         let late =
             |why: &str| Code::Late.because(format_args!("the change was not confirmed in time: {why}. Repeat it"));
         // Each serializer registers its schema when it starts. That needs no turn.
-        let mut plan = self.plan(&change, None).await?;
+        let mut plan = self.plan(&change, None, owner.as_ref()).await?;
         if plan.decision.records.is_empty() {
             return Ok(plan.decision.outcome);
         }
@@ -59,10 +59,12 @@ impl SchemaCalls<'_> {
             }
             sleep(RETRY_PAUSE).await;
         }
-        let _turn = timeout_at(deadline, self.node.schemas.writing.lock()).await.map_err(|_| late("others wait"))?;
+        let mut turn = self.node.schemas.writing.claim(owner.as_ref());
+        timeout_at(deadline, turn.resize(1)).await.map_err(|_| late(&turn.refuse().to_string()))?;
         let (mut deleted, mut in_doubt, mut failure) = (Vec::new(), None, "`__schemas` does not answer".to_owned());
         while Instant::now() < deadline {
-            plan = match (self.plan(&change, Some(plan)).await, in_doubt.take()) {
+            // Other users wait for the turn, so this job must not wait behind the other jobs of its user.
+            plan = match (self.plan(&change, Some(plan), None).await, in_doubt.take()) {
                 (Ok(plan), _) => plan,
                 (Err(error), Some(_)) if error.code == Code::Unavailable => return Err(late(&error.text)),
                 // The try with the unknown outcome has deleted it.
@@ -95,7 +97,12 @@ impl SchemaCalls<'_> {
     }
 
     /// Decides on the present state, unless `before` was decided on it.
-    async fn plan(self, change: &Arc<Change>, before: Option<Plan>) -> Result<Plan, RegistryError> {
+    async fn plan(
+        self,
+        change: &Arc<Change>,
+        before: Option<Plan>,
+        owner: Option<&Owner>,
+    ) -> Result<Plan, RegistryError> {
         self.catch_up().await?;
         let (registry, end) = {
             let followed = self.node.schemas.copy.followed.lock();
@@ -105,7 +112,7 @@ impl SchemaCalls<'_> {
             return Ok(before);
         }
         let change = Arc::clone(change);
-        self.compute(move || Ok(Plan { decision: registry.decide(&change)?, end })).await
+        self.compute(owner, move || Ok(Plan { decision: registry.decide(&change)?, end })).await
     }
 
     fn check_room(self, change: &Change, records: &[Record], owner: Option<&Owner>) -> Result<(), RegistryError> {

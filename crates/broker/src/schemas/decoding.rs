@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{Record, empty_means_null};
+use liftbridge_pool::TimeSlice;
 use liftbridge_schemas::{Answer, Decoded, Decoder, Find, Part, Stop, VALUE_ID_HEADER};
 use liftbridge_types::SchemaName;
 use tokio::time::Instant;
@@ -17,47 +18,69 @@ use crate::broker::SchemaCalls;
 pub struct Decoding {
     decoder: Decoder,
     lookups: Lookups,
+    message_count: usize,
+    /// The schemas that those messages name, and that are not at hand.
+    needs: BTreeSet<SchemaName>,
     may_read: Arc<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
 impl SchemaCalls<'_> {
-    /// Gets the schemas that these messages of a stream name. A schema is used only if `may_read` holds for one of its
-    /// subjects.
+    /// Gets the schemas for the [first](Decoding::message_count) of these messages of a stream. A schema is used only
+    /// if `may_read` holds for one of its subjects.
     pub async fn decoding(
         self,
-        _request: &Authorized<()>,
+        request: &Authorized<()>,
         stream: &str,
-        records: &[Record],
+        records: &Arc<[Record]>,
         may_read: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Decoding {
         let rule = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.as_ref()?.value.clone());
-        let (lookups, deadline) = (Lookups::new(self.broker, false), Instant::now() + PATIENCE);
-        let mut decoding = Decoding { decoder: Decoder::new(rule), lookups, may_read: Arc::new(may_read) };
+        let mut decoding = Decoding {
+            decoder: Decoder::new(rule),
+            lookups: Lookups::new(self.broker, request.owner(), false),
+            message_count: records.len(),
+            needs: BTreeSet::new(),
+            may_read: Arc::new(may_read),
+        };
+        let mut time_left = PATIENCE;
         loop {
-            let needs = decoding.needs(records);
-            if needs.is_empty() {
+            let records = Arc::clone(records);
+            decoding = self.node.compute.run(request.owner(), move || decoding.with_needs_of(&records)).await;
+            if decoding.needs.is_empty() {
                 return decoding;
             }
-            decoding.lookups.learn(needs, deadline).await;
+            let deadline = Instant::now() + time_left;
+            decoding.lookups.learn(std::mem::take(&mut decoding.needs), deadline).await;
+            time_left = deadline.saturating_duration_since(Instant::now());
         }
     }
 }
 
 impl Decoding {
-    fn needs(&mut self, records: &[Record]) -> BTreeSet<SchemaName> {
-        let mut needs = BTreeSet::new();
-        for record in records {
+    /// This can take long, because a Protobuf value without an id is tried with one version after the other.
+    fn with_needs_of(mut self, records: &[Record]) -> Self {
+        let slice = TimeSlice::begin();
+        for (index, record) in records.iter().enumerate().take(self.message_count) {
             let value = value_of(record);
             // The server may drop its answer before the message is decoded.
             value.schema_name().into_iter().for_each(|name| self.lookups.keep(name));
             if let Err(Stop::Needs(name)) = self.decoder.prepare(value, &self.lookups)
                 && self.lookups.failure(&name).is_none()
-                && needs.len() < NAMES_MAX
+                && self.needs.len() < NAMES_MAX
             {
-                needs.insert(name);
+                self.needs.insert(name);
+            }
+            if slice.is_over() {
+                self.message_count = index + 1;
+                break;
             }
         }
-        needs
+        self
+    }
+
+    /// For how many of the messages it has the schemas. That is at least one, if there was one.
+    pub fn message_count(&self) -> usize {
+        self.message_count
     }
 
     /// Whether a message should have a schema. If not, it is no fault that it cannot be decoded.
@@ -65,7 +88,8 @@ impl Decoding {
         self.decoder.expects_schema(value_of(record))
     }
 
-    /// The JSON of one of the messages, or why there is none. `None` for a tombstone.
+    /// The JSON of one of the messages, or why there is none. `None` for a tombstone. Call it only in a job of the
+    /// [compute pool](crate::Broker::compute): a few bytes can stand for megabytes.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
         let (value, headers) = (value_of(record), record.headers.iter().map(|it| (&it.name[..], &it.value[..])));
         if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
@@ -82,9 +106,10 @@ impl Decoding {
 
 impl Find for Decoding {
     fn find(&self, name: &SchemaName) -> Option<Answer> {
-        let answer = self.lookups.find(name)?;
-        let is_hidden = answer.found.as_ref().is_some_and(|found| !found.subjects().any(|it| (self.may_read)(it)));
-        Some(if is_hidden { Answer { found: None, is_fresh: true } } else { answer })
+        let answer = self.lookups.find_readable(name, &*self.may_read)?;
+        // It is too late to ask the registry again about a schema that is hidden.
+        let is_hidden = answer.found.is_none() && self.lookups.find(name).is_some_and(|it| it.found.is_some());
+        Some(Answer { is_fresh: answer.is_fresh || is_hidden, ..answer })
     }
 }
 

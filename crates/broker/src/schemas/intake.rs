@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use liftbridge_auth::Owner;
 use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
 use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
@@ -16,12 +17,31 @@ use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
+use super::walk::{Budget, Walk};
 use crate::broker::{Broker, SchemaCalls};
 use crate::requests::StreamOutline;
 use crate::streams::{CheckResult, LocalStream, SchemaRules};
 
-/// More bytes are read on a blocking thread.
+/// More bytes are checked in the compute pool.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
+
+/// A compressed batch can be larger than it seems. After this many bytes its check leaves the runtime's thread, too.
+const INLINE_UNPACKED_BYTES_MAX: usize = 4 * INLINE_BYTES_MAX;
+
+/// The most bytes that one job checks without a look at the clock.
+const JOB_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The check of an empty message costs as much as that of so many bytes.
+const MESSAGE_COST_BYTES: usize = 8;
+
+/// How long the jobs of one request may take together, and how much longer for each of its bytes.
+const TIME_MAX: Duration = Duration::from_secs(10);
+const TIME_PER_BYTE: Duration = Duration::from_micros(2);
+const TOO_COSTLY: &str = "the checks of this request take more than the limit of 10 s, and 2 s for each MB: \
+    send fewer messages at a time, or simplify the schema";
+
+/// One job counts for at most this long, so that a pause of the machine refuses no message.
+const COUNTED_JOB_TIME_MAX: Duration = Duration::from_secs(2);
 /// The most messages of a batch that a refusal names.
 const REFUSALS_MAX: usize = 100;
 /// How often the log tells of counted messages of one stream.
@@ -32,7 +52,7 @@ const LOG_PAUSE: Duration = Duration::from_secs(60);
 pub struct Checked<T>(T);
 
 impl<T> Checked<T> {
-    /// For a stream without checks, and for what a server writes itself: its own records, dead letters and copies.
+    /// For a stream without checks, and for what a server writes itself: its own records, and copies of logs.
     pub(crate) fn exempt(messages: T) -> Self {
         Self(messages)
     }
@@ -71,43 +91,45 @@ pub struct Intake {
     lookups: Lookups,
     /// Whether the messages are checked again when they are published. Then only refusals are counted.
     is_rehearsal: bool,
-    /// Whether a schema is too costly for the runtime's threads. From then on, all is read on a blocking one.
-    has_left_out: bool,
-}
-
-/// One pass over the messages of a request.
-#[derive(Debug, Default)]
-pub(crate) struct Walk {
-    pub(crate) refused: Vec<RefusedMessage>,
-    needs: BTreeSet<SchemaName>,
-    counts: [u64; CheckResult::NAMES.len()],
-    /// Why the first counted message does not fit.
-    counted: Option<String>,
+    /// Whether a check has been too costly for its pass. From then on, all checks run in time slices.
+    is_costly: bool,
+    /// How long its jobs have taken, and how long they may take.
+    time_used: Duration,
+    time_max: Duration,
 }
 
 impl SchemaCalls<'_> {
     /// Lets a door find bad messages before it publishes any. `None` if the stream has no checks.
-    pub fn rehearsal(self, stream: &StreamOutline) -> Option<Intake> {
-        Intake::rehearsing(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?)
+    pub fn rehearsal(self, stream: &StreamOutline, client: &Owner) -> Option<Intake> {
+        Intake::rehearsing(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))
     }
 }
 
 impl Intake {
     /// `None` if the stream has no checks.
     #[inline]
-    pub(crate) fn of(broker: &Broker, stream: &LocalStream) -> Option<Self> {
+    pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
-        Some(Self::with(rules, Lookups::new(broker, rules.only_counts), Judge::hurried))
+        Some(Self::with(rules, Lookups::new(broker, client, rules.only_counts), Judge::hurried))
     }
 
     /// The same for messages that are checked again when they are published.
-    pub(crate) fn rehearsing(broker: &Broker, stream: &LocalStream) -> Option<Self> {
-        Self::of(broker, stream).map(|intake| Self { is_rehearsal: true, ..intake })
+    pub(crate) fn rehearsing(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
+        Self::of(broker, stream, client).map(|intake| Self { is_rehearsal: true, ..intake })
     }
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
         let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(judge));
-        Self { rules: Arc::clone(rules), value, key, lookups, is_rehearsal: false, has_left_out: false }
+        Self {
+            rules: Arc::clone(rules),
+            value,
+            key,
+            lookups,
+            is_rehearsal: false,
+            is_costly: false,
+            time_used: Duration::ZERO,
+            time_max: TIME_MAX,
+        }
     }
 
     /// For messages that cannot wait long: sets `is_stalled` while the registry is slow. They do not wait for the next
@@ -142,7 +164,8 @@ impl Intake {
             self.lookups.refresh(choice.name(&rule), age_max, deadline).await;
         }
         loop {
-            let refusal = match Encoder::new(&rule, choice, &self.lookups) {
+            let made = Encoder::new(&rule, choice, &self.lookups.for_publisher(Some(&rule)));
+            let refusal = match made {
                 Ok(encoder) => return Ok(Some(encoder.keeping_misfits(self.rules.only_counts))),
                 Err(Stop::Misfit(reason)) => PublishError::Schema { reason },
                 Err(Stop::Needs(name)) if let Some(reason) = self.lookups.failure(&name) => {
@@ -157,13 +180,24 @@ impl Intake {
         }
     }
 
-    /// Runs `work`, which uses `encoder`. With a costly schema it waits for its turn, and holds up no other task.
-    pub async fn encoding<T>(&self, encoder: &Encoder, work: impl FnOnce() -> T) -> T {
-        if !encoder.is_costly() || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
-            return work();
-        }
-        let _turn = self.lookups.broker.node.schemas.encodings.acquire().await;
-        block_in_place(work)
+    /// Runs a job in the compute pool, and counts its time for the request.
+    pub async fn compute<T: Send + 'static>(&mut self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let timed = move || {
+            let began = Instant::now();
+            (job(), began.elapsed())
+        };
+        let (result, time) = self.lookups.broker.compute().run(self.lookups.owner.as_ref(), timed).await;
+        self.time_used += time.min(COUNTED_JOB_TIME_MAX);
+        result
+    }
+
+    /// Gives the request the time for so many further bytes.
+    ///
+    /// # Errors
+    /// When its jobs have used that time already.
+    pub fn allow_time_for(&mut self, bytes: usize) -> Result<(), &'static str> {
+        self.time_max += TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
+        if self.time_used > self.time_max { Err(TOO_COSTLY) } else { Ok(()) }
     }
 
     /// Why the encoder may be outdated. A row that it cannot take must then get this, which clients repeat.
@@ -191,7 +225,7 @@ impl Intake {
         }
         let mut walk = Walk::default();
         intake.look_at_all(&mut walk, request);
-        if !walk.is_final() || intake.has_left_out {
+        if !walk.is_final() || walk.stopped_at.is_some() {
             return Err(Unready::Waits);
         }
         intake.count(&mut walk);
@@ -230,40 +264,55 @@ impl Intake {
         if walk.refused.is_empty() { batch.map(Checked) } else { Err(refusal(walk.refused)) }
     }
 
-    fn is_slow(&self, bytes: usize) -> bool {
-        let reads_all = || [&self.rules.value, &self.rules.key].into_iter().flatten().any(|it| it.reads_all());
-        bytes > INLINE_BYTES_MAX && reads_all() || self.has_left_out
+    fn reads_all(&self) -> bool {
+        [&self.rules.value, &self.rules.key].into_iter().flatten().any(|rule| rule.reads_all())
     }
 
-    /// Repeats `read` until it lacks no schema.
+    fn is_slow(&self, bytes: usize) -> bool {
+        bytes > INLINE_BYTES_MAX && self.reads_all() || self.is_costly
+    }
+
+    /// Repeats `read` until it has reached the last message, and lacks no schema.
     async fn run<T: Send + 'static>(
         &mut self,
         bytes: usize,
-        deadline: Instant,
+        mut deadline: Instant,
         mut read: impl FnMut(&mut Self, &mut Walk) -> T + Send + 'static,
     ) -> (T, Walk) {
+        let mut walk = Walk::default();
+        let mut has_time = self.allow_time_for(bytes).is_ok();
         loop {
-            let mut walk = Walk::default();
             let result;
             if self.is_slow(bytes) {
-                let mut twin = Self::with(&self.rules, self.lookups.clone(), Judge::new);
-                (result, read, walk) = match spawn_blocking(move || (read(&mut twin, &mut walk), read, walk)).await {
-                    Ok(done) => done,
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    // The runtime is ending, and this task with it.
-                    Err(_) => std::future::pending().await,
-                };
+                walk.begin_pass(match has_time {
+                    true if self.is_costly => Budget::Time(None),
+                    true => Budget::Bytes(JOB_BYTES_MAX),
+                    false => Budget::Bytes(0),
+                });
+                let judge = if self.is_costly { Judge::new } else { Judge::hurried };
+                let mut twin = Self::with(&self.rules, self.lookups.clone(), judge);
+                let began = Instant::now();
+                (result, read, walk) = self.compute(move || (read(&mut twin, &mut walk), read, walk)).await;
+                // The deadline is only for the registry.
+                deadline += began.elapsed();
             } else {
+                walk.begin_pass(if self.reads_all() { Budget::Bytes(INLINE_UNPACKED_BYTES_MAX) } else { Budget::All });
                 result = read(self, &mut walk);
-                if self.has_left_out {
+            }
+            has_time = self.time_used <= self.time_max;
+            match walk.stopped_at {
+                Some(_) if has_time => {
+                    self.is_costly = true;
                     continue;
                 }
+                Some(index) => self.note_stop(&mut walk, index, Stop::Misfit(TOO_COSTLY.to_owned())),
+                None => {}
             }
             if walk.is_final() {
                 self.count(&mut walk);
                 return (result, walk);
             }
-            self.lookups.learn(walk.needs, deadline).await;
+            self.lookups.learn(std::mem::take(&mut walk).needs, deadline).await;
         }
     }
 
@@ -274,9 +323,16 @@ impl Intake {
     /// Judges the message at this position of its request.
     #[inline]
     pub(crate) fn look(&mut self, walk: &mut Walk, index: u32, content: Content<'_>) {
+        let bytes = MESSAGE_COST_BYTES + content.value().len() + content.key().map_or(0, <[u8]>::len);
+        if !walk.takes(index, bytes) {
+            return;
+        }
         match self.judge(content) {
             Ok(Judged::Passed) => walk.counts[CheckResult::Passed as usize] += 1,
-            Ok(Judged::LeftOut) => self.has_left_out = true,
+            Ok(Judged::LeftOut) => {
+                self.is_costly = true;
+                walk.stopped_at = Some(index);
+            }
             Err(stop) => self.note_stop(walk, index, stop),
         }
     }
@@ -285,12 +341,16 @@ impl Intake {
     fn judge(&mut self, content: Content<'_>) -> Result<Judged, Stop> {
         let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
         if let Some((judge, key)) = self.key.as_mut().zip(content.key())
-            && judge.judge(part(key, KEY_ID_HEADER), &self.lookups)? == Judged::LeftOut
+            && judge.judge(part(key, KEY_ID_HEADER), &self.lookups.for_publisher(self.rules.key.as_deref()))?
+                == Judged::LeftOut
         {
             return Ok(Judged::LeftOut);
         }
         match self.value.as_mut().filter(|_| !content.is_tombstone()) {
-            Some(judge) => judge.judge(part(content.value(), VALUE_ID_HEADER), &self.lookups),
+            Some(judge) => judge.judge(
+                part(content.value(), VALUE_ID_HEADER),
+                &self.lookups.for_publisher(self.rules.value.as_deref()),
+            ),
             None => Ok(Judged::Passed),
         }
     }
@@ -333,11 +393,6 @@ impl Intake {
 }
 
 impl Walk {
-    /// One refusal refuses the whole request.
-    fn is_final(&self) -> bool {
-        self.needs.is_empty() || !self.refused.is_empty()
-    }
-
     fn verdict(self, request: &Publish) -> Result<Checked<()>, PublishError> {
         match self.refused.into_iter().next() {
             None => Ok(Checked(())),

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_schemas::{Answer, Find};
+use liftbridge_auth::Owner;
+use liftbridge_schemas::{Answer, Find, PartRule};
 use liftbridge_types::SchemaName;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,6 +26,8 @@ const ANSWERS_MAX: usize = 1024;
 #[derive(Clone, Debug)]
 pub(super) struct Lookups {
     pub(super) broker: Broker,
+    /// The client of the request. `None` for the server's own.
+    pub(super) owner: Option<Owner>,
     own: BTreeMap<SchemaName, Result<Answer, String>>,
     /// Whether an answer of the last second counts as fresh.
     pub(super) trusts_recent: bool,
@@ -32,8 +35,8 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
-    pub(super) fn new(broker: &Broker, trusts_recent: bool) -> Self {
-        Self { broker: broker.clone(), own: BTreeMap::new(), trusts_recent, is_stalled: None }
+    pub(super) fn new(broker: &Broker, owner: Option<&Owner>, trusts_recent: bool) -> Self {
+        Self { broker: broker.clone(), owner: owner.cloned(), own: BTreeMap::new(), trusts_recent, is_stalled: None }
     }
 
     /// Why there is no answer, if the registry was asked.
@@ -43,6 +46,24 @@ impl Lookups {
             None if self.own.len() >= ANSWERS_MAX => Some("the request names too many schemas"),
             _ => None,
         }
+    }
+
+    /// The answer for a client that may read only some subjects. A hidden schema looks like a missing one.
+    pub(super) fn find_readable(&self, name: &SchemaName, may_read: impl Fn(&str) -> bool) -> Option<Answer> {
+        let missing = Answer { found: None, is_fresh: true };
+        if name.subject().is_some_and(|subject| !may_read(subject)) {
+            return Some(missing);
+        }
+        let answer = self.find(name)?;
+        let is_hidden = answer.found.as_ref().is_some_and(|found| !found.subjects().any(may_read));
+        // An old answer may lack the subject under which the client has just registered the schema.
+        Some(if is_hidden { Answer { found: None, ..answer } } else { answer })
+    }
+
+    /// The answers that the client may use for a value or a key with this rule.
+    #[inline]
+    pub(super) fn for_publisher<'a>(&'a self, rule: Option<&'a PartRule>) -> impl Find + 'a {
+        ForPublisher { lookups: self, rule }
     }
 
     /// Holds the schema that the server has for this name.
@@ -75,7 +96,8 @@ impl Lookups {
     pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, deadline: Instant) {
         let ask = async |name: SchemaName| {
             let needs_fresh = self.find(&name).is_some();
-            let answer = timeout_at(deadline, self.broker.schemas().answer(name.clone(), needs_fresh)).await;
+            let answer =
+                timeout_at(deadline, self.broker.schemas().answer(name.clone(), needs_fresh, self.owner.clone())).await;
             (name, answer.unwrap_or_else(|_| Err("the registry does not answer in time".to_owned())))
         };
         let tell = |is_stalled| self.is_stalled.iter().for_each(|sender| _ = sender.send_replace(is_stalled));
@@ -105,11 +127,31 @@ impl Find for Lookups {
         if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
             kept.refreshed_at = Instant::now();
             let (broker, name) = (self.broker.clone(), name.clone());
-            self.broker.node.runtime.spawn(async move { broker.schemas().answer(name, true).await });
+            let owner = self.owner.clone();
+            self.broker.node.runtime.spawn(async move { broker.schemas().answer(name, true, owner).await });
         }
         Some(Answer {
             found: kept.found.clone(),
             is_fresh: self.trusts_recent && kept.asked_at.elapsed() < ASK_INTERVAL,
         })
+    }
+}
+
+struct ForPublisher<'a> {
+    lookups: &'a Lookups,
+    rule: Option<&'a PartRule>,
+}
+
+impl Find for ForPublisher<'_> {
+    fn find(&self, name: &SchemaName) -> Option<Answer> {
+        let Self { lookups, rule } = self;
+        // A fixed subject was checked when the stream got it. One with `@` is chosen by the publisher, who would learn
+        // its schemas from refusals and from stored defaults.
+        let chooses_subject = rule.is_some_and(PartRule::names_record);
+        let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| chooses_subject) else {
+            return lookups.find(name);
+        };
+        let gate = lookups.broker.node.access.follower();
+        lookups.find_readable(name, |subject| gate.as_ref().is_some_and(|gate| gate.may_read_subject(client, subject)))
     }
 }

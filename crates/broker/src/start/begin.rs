@@ -29,6 +29,7 @@ use liftbridge_metadata_raft::{
 use liftbridge_partition::{
     Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, settle_side_by_side, spawn_blocking,
 };
+use liftbridge_pool::ComputePool;
 use liftbridge_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -166,6 +167,7 @@ pub(crate) async fn begin_node(
         group_readers: Arc::default(),
         queues: crate::queue_state::LedQueues::new(config.queues_bytes_max),
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
+        compute: compute_pool(),
         access: AccessNews::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
@@ -443,4 +445,9 @@ async fn on_a_thread<T: Send + 'static>(
 
 pub(crate) fn unusable(error: io::Error) -> StartError {
     StartError::Storage { reason: error.to_string() }
+}
+
+fn compute_pool() -> ComputePool {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    if has_threads() { ComputePool::new(processors) } else { ComputePool::without_threads() }
 }

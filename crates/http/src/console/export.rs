@@ -3,6 +3,7 @@
 //! A file cannot show a warning. So the download fails if a partition cannot be read.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -27,7 +28,7 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 enum Format {
     /// With a column for each of these fields.
-    Csv(Vec<String>),
+    Csv(Arc<[String]>),
     /// As the HTTP API writes it with `values=decoded`.
     Ndjson,
 }
@@ -38,7 +39,7 @@ pub(super) async fn export(call: &Call<'_>) -> Result<Response, Refusal> {
         text => serde_json::from_str(text).ok().filter(|columns: &Vec<String>| columns.len() <= COLUMNS_MAX),
     };
     let (format, media_type) = match (call.text("format"), columns()) {
-        ("csv", Some(columns)) => (Format::Csv(columns), "text/csv; charset=utf-8"),
+        ("csv", Some(columns)) => (Format::Csv(columns.into()), "text/csv; charset=utf-8"),
         ("ndjson", _) => (Format::Ndjson, "application/x-ndjson"),
         _ => {
             return Err(Refusal::bad_parameter("`format` is `csv` or `ndjson`, and `columns` a list of names in JSON"));
@@ -63,7 +64,9 @@ async fn next_piece(Search { reader, .. }: &mut Search, format: &Format) -> Resu
     while piece.len() < PIECE_BYTES_TARGET && reader.next_partition().is_some() {
         match (reader.take(), format) {
             (Some((partition, found)), Format::Csv(columns)) => {
-                piece.extend(csv_row(partition, &found, columns).bytes())
+                let columns = Arc::clone(columns);
+                let row = found.render(reader.caller(), move |found| csv_row(partition, &found, &columns)).await;
+                piece.extend_from_slice(row.as_bytes());
             }
             (Some((partition, found)), Format::Ndjson) => {
                 let subject = reader.stream().subject.of_partition(PartitionId::new(partition).unwrap_or_default());
@@ -103,7 +106,7 @@ impl Format {
 
 /// A null is an empty cell, and an empty text is `""`.
 fn csv_row(partition: u32, found: &Match, columns: &[String]) -> String {
-    let Match { record, decoded } = found;
+    let Match { record, decoded, .. } = found;
     let mut cells = vec![partition.to_string(), record.offset.to_string(), time_text(record.time)];
     cells.push(found.producer_time().map(time_text).unwrap_or_default());
     let key = record.key.as_deref();

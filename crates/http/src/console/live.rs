@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::mem::take;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::call::Call;
 use super::message_view::view;
 use super::messages::{request, text_of};
+use crate::context::Caller;
 use crate::parameters::header_text;
 use crate::read::{Filter, Item, Reader};
 use crate::refusal::Refusal;
@@ -30,8 +32,16 @@ pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
     let place = views.try_take(owner, 1).ok_or_else(|| views.refuse(owner))?;
     let resumed = Some(header_text(&call.head.headers, "last-event-id")).filter(|id| !id.is_empty());
     let reader = Reader::open(&call.console.api, &request(call, resumed.unwrap_or(call.text("from")))?).await?;
-    let (filter, second) = (Filter::new(|name| call.text(name))?, Instant::now());
-    let mut live = Box::new(Live { reader, filter, second, taken: 0, messages: Vec::new(), skipped: 0 });
+    let filter = Arc::new(Filter::new(|name| call.text(name))?);
+    let mut live = Box::new(Live {
+        reader,
+        caller: call.client(),
+        filter,
+        second: Instant::now(),
+        taken: 0,
+        messages: Vec::new(),
+        skipped: 0,
+    });
     let first = live.event();
     let rest = stream::unfold((live, place), async |(mut live, place)| {
         live.gather().await.ok()?;
@@ -45,7 +55,8 @@ pub(super) async fn live(call: &Call<'_>) -> Result<Response, Refusal> {
 
 struct Live {
     reader: Reader,
-    filter: Filter,
+    caller: Caller,
+    filter: Arc<Filter>,
     /// When the present second began, and how many messages were taken in it.
     second: Instant,
     taken: usize,
@@ -65,23 +76,36 @@ impl Live {
             if Instant::now() >= due || timeout_at(due, self.reader.wait()).await.ok().transpose()?.is_none() {
                 return Ok(());
             }
-            self.take_items();
+            self.take_items().await;
         }
     }
 
-    fn take_items(&mut self) {
+    /// Takes at least one item.
+    async fn take_items(&mut self) {
         if self.second.elapsed() >= Duration::from_secs(1) {
             (self.second, self.taken) = (Instant::now(), 0);
         }
-        while let Some((partition, item)) = self.reader.take_item() {
-            let Item::Message(record) = item else { continue };
-            let is_shown = self.taken < LIVE_MESSAGES_PER_SECOND;
-            if !is_shown && !self.filter.looks_at_values() {
-                self.skipped += u64::from(self.filter.passes_head(&record));
-            } else if let Some(found) = self.filter.apply(&record, self.reader.decoding()) {
-                self.taken += 1;
-                if is_shown { self.messages.push(view(partition, &found)) } else { self.skipped += 1 }
+        if self.taken >= LIVE_MESSAGES_PER_SECOND && !self.filter.looks_at_values() {
+            while let Some((_, item)) = self.reader.take_item() {
+                self.skipped += u64::from(matches!(item, Item::Message(record) if self.filter.passes_head(&record)));
             }
+            return;
+        }
+        let filter = Arc::clone(&self.filter);
+        let step = self.reader.decode_step();
+        let outputs = step.run(move |decoding, record| filter.apply(record, Some(decoding))).await;
+        if outputs.each.is_empty() {
+            // The next item is a gap, which the view does not show.
+            self.reader.take_item();
+        }
+        for found in outputs.each {
+            let Some(((partition, _), found)) = self.reader.take_item().zip(found) else { continue };
+            if self.taken < LIVE_MESSAGES_PER_SECOND {
+                self.messages.push(found.render(&self.caller, move |found| view(partition, &found)).await);
+            } else {
+                self.skipped += 1;
+            }
+            self.taken += 1;
         }
     }
 

@@ -61,7 +61,8 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
             break;
         } else if let Some((partition, found)) = reader.take() {
             bytes += shown_bytes(&found);
-            messages.push(view(partition, &found));
+            let caller = reader.caller();
+            messages.push(found.render(caller, move |found| view(partition, &found)).await);
         }
     }
     let (start, next) = (reader.start(), reader.position());

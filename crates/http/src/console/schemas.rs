@@ -6,13 +6,13 @@ use liftbridge_types::{SchemaName, SubjectVersion};
 use serde_json::{Value, json};
 
 use super::call::{Call, failed};
-use crate::refusal::Refusal;
+use crate::refusal::{Code, Refusal};
 
 /// The subjects after the parameter `after`.
 pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
-    let page = call.caller.subjects(&call.broker, call.text("after")).await.map_err(failed)?;
+    let page = call.caller.subjects(&call.broker, call.text("after")).await.map_err(refused)?;
     let has_more = match page.last() {
-        Some(last) => !call.caller.subjects(&call.broker, &last.subject).await.map_err(failed)?.is_empty(),
+        Some(last) => !call.caller.subjects(&call.broker, &last.subject).await.map_err(refused)?.is_empty(),
         None => false,
     };
     let rows =
@@ -27,7 +27,7 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         (Err(_), Some(version)) => SchemaName::Version(SubjectVersion::new(call.text("subject"), version)),
         (Err(_), None) => SchemaName::Latest(call.text("subject").to_owned()),
     };
-    let found = call.caller.schema(&call.broker, &name).await.map_err(failed)?;
+    let found = call.caller.schema(&call.broker, &name).await.map_err(refused)?;
     let level = async {
         let config = call.caller.registry(&call.broker, name.subject()).await?.config(name.subject(), true)?;
         Ok::<_, RegistryError>(config.level.unwrap_or_default().name())
@@ -39,4 +39,14 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         "references": SchemaJson::of(&found.definition).references.unwrap_or_default(),
         "versions": Vec::from_iter(versions),
     }))
+}
+
+/// A page shows its login form only after a 401.
+fn refused(error: RegistryError) -> Refusal {
+    match error.code {
+        liftbridge_schemas::Code::NoLogin => Refusal::new(Code::Unauthorized, error.text),
+        liftbridge_schemas::Code::Denied => Refusal::new(Code::Forbidden, error.text),
+        liftbridge_schemas::Code::Unavailable => Refusal::unavailable(error.text),
+        _ => failed(error),
+    }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use liftbridge_broker::{Intake, PublishError, StreamOutline};
-use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, RowEncoder, RowFault};
+use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, Row, RowEncoder, RowFault};
 use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
 use liftbridge_types::Message;
 
@@ -28,11 +28,14 @@ pub(super) struct Fitting {
     doubt: Option<Refusal>,
     /// Whether a row can be refused later.
     rehearses: bool,
+    /// Set if the encoder is costly. It stands in for the request's parser while a job of the compute pool has that.
+    spare_parser: Option<Parser>,
 }
 
 impl Fitting {
     pub(super) async fn new(caller: &Caller, stream: &StreamOutline, plan: &Plan) -> Result<Self, Refusal> {
-        let (mut intake, layout) = (caller.broker.schemas().rehearsal(stream), &plan.options.layout);
+        let mut intake = caller.broker.schemas().rehearsal(stream, caller.gate.owner());
+        let layout = &plan.options.layout;
         // A field that would be dropped is worth a wait.
         let may_be_old = caller.broker.schemas().is_outside() && !plan.drops_extra;
         let age_max = if may_be_old { VERSION_AGE_MAX } else { Duration::ZERO };
@@ -55,7 +58,8 @@ impl Fitting {
         let encodes_all = encoder.is_some() && !matches!(layout, Layout::Json(json) if json.as_messages);
         let rehearses = !only_counts && (!encodes_all || intake.as_ref().is_some_and(Intake::checks_keys));
         let unconfirmed = (may_be_old && !only_counts && encoder.is_some()).then(|| plan.schema.clone());
-        Ok(Self { intake, encoder, unconfirmed, doubt, rehearses })
+        let spare_parser = encoder.as_ref().is_some_and(Encoder::is_costly).then(|| Parser::new(plan.options.clone()));
+        Ok(Self { intake, encoder, unconfirmed, doubt, rehearses, spare_parser })
     }
 
     pub(super) fn schema_id(&self) -> Option<i32> {
@@ -91,13 +95,26 @@ impl Fitting {
         routing: Routing<'_>,
         parser: &mut Parser,
     ) -> Result<Option<RoutedRow>, Refusal> {
-        let mut row = match self.intake.as_ref().zip(self.encoder.as_ref()) {
-            Some((intake, encoder)) => intake.encoding(encoder, || routing.next_row(parser)).await,
+        let mut row = match self.spare_parser {
+            Some(_) => Box::pin(self.next_costly_row(parser)).await?.map(|row| routing.route(row, parser)),
             None => routing.next_row(parser),
         };
         if let Some(row) = row.as_mut().filter(|row| self.rehearses || row.is_err()) {
             self.rehearse(parser, row).await?;
         }
+        Ok(row)
+    }
+
+    /// Not cancel safe, because the job has the parser. A publish runs to its end.
+    async fn next_costly_row(&mut self, parser: &mut Parser) -> Result<Option<Result<Row, BadRow>>, Refusal> {
+        let Some((intake, spare)) = self.intake.as_mut().zip(self.spare_parser.take()) else {
+            return Ok(parser.next_row());
+        };
+        let mut lent = std::mem::replace(parser, spare);
+        let (row, lent) = intake.compute(move || (lent.next_row(), lent)).await;
+        self.spare_parser = Some(std::mem::replace(parser, lent));
+        let bytes = if let Some(Ok(row)) = &row { row.message.payload_bytes() } else { 0 };
+        intake.allow_time_for(bytes).map_err(|reason| Refusal::new(Code::TooLarge, reason))?;
         Ok(row)
     }
 
@@ -130,12 +147,8 @@ impl Fitting {
 }
 
 /// Encodes a single message by the version at hand. If it does not fit, the registry is asked for a later one.
-pub(crate) async fn encode_message(
-    mut intake: Intake,
-    is_outside: bool,
-    mut message: Message,
-) -> Result<Message, Refusal> {
-    let (mut value, mut asks) = (message.value.to_vec(), false);
+pub(crate) async fn encode_message(mut intake: Intake, is_outside: bool, message: Message) -> Result<Message, Refusal> {
+    let mut asks = false;
     loop {
         let age_max = if !asks {
             Duration::MAX
@@ -148,13 +161,21 @@ pub(crate) async fn encode_message(
         let Some(encoder) = encoder.map(|it| it.keeping_misfits(asks && intake.only_counts())) else {
             return Ok(message);
         };
-        match intake.encoding(&encoder, || encoder.encode(&mut value, &mut message.headers, RowRules::default())).await
-        {
-            Ok(()) => return Ok(Message { value: value.into(), ..message }),
+        let schema_id = encoder.id();
+        let is_costly = encoder.is_costly();
+        let mut row = message.clone();
+        let encode = move || {
+            let mut value = row.value.to_vec();
+            let encoded = encoder.encode(&mut value, &mut row.headers, RowRules::default());
+            encoded.map(|()| Message { value: value.into(), ..row })
+        };
+        let encoded = if is_costly { intake.compute(encode).await } else { encode() };
+        match encoded {
+            Ok(encoded) => return Ok(encoded),
             Err(_) if !asks => asks = true,
             Err(_) if let Some(doubt) = intake.doubt() => return Err((&doubt).into()),
             Err(misfit) => {
-                return Err(Refusal::new(Code::BadRow, misfit.under(format_args!("schema {}", encoder.id()))));
+                return Err(Refusal::new(Code::BadRow, misfit.under(format_args!("schema {schema_id}"))));
             }
         }
     }

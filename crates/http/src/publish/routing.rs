@@ -22,14 +22,21 @@ pub(super) struct Routing<'a> {
 impl Routing<'_> {
     /// The parser's next row with its partition.
     pub(super) fn next_row(&self, parser: &mut Parser) -> Option<Result<(u32, Message), BadRow>> {
-        Some(parser.next_row()?.and_then(|Row { mut message, partition }| {
+        let row = parser.next_row()?;
+        Some(self.route(row, parser))
+    }
+
+    /// Adds the partition to the row that the parser has read last.
+    #[inline]
+    pub(super) fn route(&self, row: Result<Row, BadRow>, parser: &mut Parser) -> Result<(u32, Message), BadRow> {
+        row.and_then(|Row { mut message, partition }| {
             self.context.0.add_to(&mut message, self.context.1);
             let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
             match (partition.unwrap_or(self.keyless), self.stream.partition_count) {
                 (partition, count) if partition < count => Ok((partition, message)),
                 (partition, count) => Err(parser.refuse_last(Refusal::no_partition(partition, count).error)),
             }
-        }))
+        })
     }
 
     pub(super) fn check_writable(&self, partition: u32) -> Result<(), Refusal> {

@@ -1,14 +1,20 @@
 //! Which messages a search wants, and what is known about each of them.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use liftbridge_broker::{Decoding, Record, empty_means_null, kafka_producer_time, record_copy, record_memory_bytes};
 use liftbridge_ingest_formats::{json_string, msgpack_as_json};
+use liftbridge_pool::Claim;
 use liftbridge_types::Timestamp;
 use memchr::memmem;
 
 use super::condition::{Condition, lower_case};
+use super::decoder::Output;
+use crate::context::Caller;
 use crate::refusal::Refusal;
+
+const RENDERED_INLINE_BYTES_MAX: usize = 4096;
 
 /// The conditions of a search. An empty one is always met.
 #[derive(Debug, Default)]
@@ -26,6 +32,8 @@ pub(crate) struct Filter {
 pub(crate) struct Match {
     pub(crate) record: Record,
     pub(crate) decoded: DecodedValue,
+    /// The matches of one step share their claim.
+    pub(super) _memory: Option<Arc<Claim>>,
 }
 
 /// What a value is besides its bytes.
@@ -70,7 +78,7 @@ impl Filter {
         let value = decoded.json().map_or(&record.value[..], str::as_bytes);
         let has_fields = self.fields.is_empty()
             || std::str::from_utf8(value).is_ok_and(|json| Condition::all_hold(&self.fields, json));
-        (has_fields && self.has_text(value)).then(|| Match { record: record_copy(record), decoded })
+        (has_fields && self.has_text(value)).then(|| Match { record: record_copy(record), decoded, _memory: None })
     }
 
     fn has_text(&self, value: &[u8]) -> bool {
@@ -117,7 +125,20 @@ impl DecodedValue {
 impl Match {
     /// A message that is not decoded.
     pub(crate) fn plain(record: Record) -> Self {
-        Self { record, decoded: DecodedValue::Nothing }
+        Self { record, decoded: DecodedValue::Nothing, _memory: None }
+    }
+
+    /// Makes a row or a view of it. That parses its JSON again and again, so a large one goes to the compute pool.
+    pub(crate) async fn render<T: Send + 'static>(
+        self,
+        caller: &Caller,
+        render: impl FnOnce(Self) -> T + Send + 'static,
+    ) -> T {
+        if self.memory_bytes() <= RENDERED_INLINE_BYTES_MAX {
+            tokio::task::consume_budget().await;
+            return render(self);
+        }
+        caller.broker.compute().run(Some(caller.gate.owner()), move || render(self)).await
     }
 
     /// The decoded value, or else the value if it is UTF-8.
@@ -141,6 +162,12 @@ impl Match {
 
     pub(super) fn memory_bytes(&self) -> usize {
         record_memory_bytes(&self.record) + self.decoded.json().map_or(0, str::len)
+    }
+}
+
+impl Output for Option<Match> {
+    fn memory_bytes(&self) -> usize {
+        self.as_ref().map_or(0, Match::memory_bytes)
     }
 }
 

@@ -6,13 +6,12 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_broker::{Decoding, Record};
+use liftbridge_broker::Record;
 use liftbridge_ingest_formats::write_json_text;
-use liftbridge_schemas::Decoded;
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, TimeText};
 use serde::de::IgnoredAny;
 
-use crate::context::Caller;
+use super::decoder::DecodedJson;
 use crate::parameters::Parameters;
 use crate::refusal::Refusal;
 
@@ -31,14 +30,6 @@ impl Values {
         let all = [("text", Self::Text), ("json", Self::Json), ("decoded", Self::Decoded)];
         let named = |text: &str| all.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, it)| *it);
         Ok(parameters.value("values", "`text`, `json` or `decoded`", named)?.unwrap_or(Self::Text))
-    }
-
-    /// The schemas of these messages, if they are needed.
-    pub(crate) async fn decoding(self, caller: &Caller, stream: &str, records: &[Record]) -> Option<Decoding> {
-        if self != Self::Decoded || records.is_empty() {
-            return None;
-        }
-        Some(Box::pin(caller.gate.decoding(&caller.broker, stream, records)).await)
     }
 }
 
@@ -80,12 +71,12 @@ impl ItemWriter {
     }
 
     /// Writes an item of the partition with this index. The JSON has no line break.
-    pub(super) fn write(&self, index: usize, item: &Item, decoding: Option<&Decoding>, json: &mut Vec<u8>) {
+    pub(super) fn write(&self, index: usize, item: &Item, decoded: DecodedJson, json: &mut Vec<u8>) {
         let (partition, subject) = &self.partitions[index];
         write_number(br#"{"partition":"#, partition.get().into(), json);
         match item {
             Item::Message(record) => {
-                write_message(record, subject, self.values, decoding.and_then(|it| it.decode(record)), json);
+                write_message(record, subject, self.values, decoded, json);
             }
             Item::Gap(Gap { from, to, reason }) => {
                 write_number(br#","from":"#, from.get(), json);
@@ -107,7 +98,7 @@ pub(crate) fn write_message(
     record: &Record,
     own_subject: &Subject,
     values: Values,
-    decoded: Option<Result<Decoded, String>>,
+    decoded: DecodedJson,
     json: &mut Vec<u8>,
 ) {
     write_number(br#","offset":"#, record.offset.get(), json);

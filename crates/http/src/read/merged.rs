@@ -21,7 +21,7 @@ use super::position::Position;
 use super::request::{ReadRequest, Start};
 use super::source::{Admitted, LOOKUPS_AT_ONCE, PATIENCE, Source};
 use super::window::{Direction, Search, Window};
-use crate::context::Api;
+use crate::context::{Api, Caller};
 use crate::refusal::{Code, Refusal};
 
 /// The least offsets of a first window: one message, and the marker of its transaction.
@@ -110,7 +110,7 @@ impl MergedReader {
             meter: source.caller.gate.meter(Limit::Fetch),
             read_bytes: 0,
             held_bytes: 0,
-            search: Arc::new(Search { source, direction, filter }),
+            search: Arc::new(Search { source, direction, filter: Arc::new(filter) }),
             _slot: slot,
         };
         reader.read_first_windows(&request.start, width).await?;
@@ -247,6 +247,10 @@ impl MergedReader {
     /// The bytes that were read after the first windows.
     pub(crate) fn read_bytes(&self) -> usize {
         self.read_bytes
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.search.source.caller
     }
 
     pub(crate) fn stream(&self) -> &StreamOutline {

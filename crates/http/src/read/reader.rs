@@ -10,13 +10,16 @@ use futures_util::future::{BoxFuture, Fuse, OptionFuture};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{Decoding, FetchGoal, Fetched, StartPosition, record_bytes, record_copy, record_memory_bytes};
+use liftbridge_broker::{
+    Decoding, FetchGoal, Fetched, Record, StartPosition, record_bytes, record_copy, record_memory_bytes,
+};
 use liftbridge_gate::{Meter, Need, Slot};
 use liftbridge_pool::{Claim, Pool};
 use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep};
 
-use super::item::{Gap, GapReason, Item, ItemWriter};
+use super::decoder::{DecodeStep, DecodedJson, Outputs};
+use super::item::{Gap, GapReason, Item, ItemWriter, Values};
 use super::position::Position;
 use super::request::{ReadRequest, Start};
 use super::source::{Admitted, LOOKUPS_AT_ONCE, PATIENCE, RETRY_PAUSE, Source, at};
@@ -26,11 +29,9 @@ use crate::refusal::{Code, Refusal};
 /// How many bytes of messages a reader keeps while too many others hold a whole read.
 const MODEST_BYTES: usize = 16 * 1024;
 
-/// The messages of one fetch, with their schemas if they are decoded.
-struct Read {
-    fetched: Fetched,
-    decoding: Option<Decoding>,
-}
+/// How many messages are decoded ahead of the client at most, and about how many bytes of JSON.
+const DECODED_MESSAGES_MAX: usize = 512;
+const DECODED_BYTES_TARGET: usize = 64 * 1024;
 
 /// One client's read. Partitions are named by their index in its position. All its waits are cancel safe.
 pub(crate) struct Reader {
@@ -45,13 +46,14 @@ pub(crate) struct Reader {
     _slot: Option<Slot>,
     /// What was read and is not taken yet: the index, the item, and the offset after it.
     at_hand: VecDeque<(usize, Item, Offset)>,
-    /// The schemas of those messages.
-    decoding: Option<Decoding>,
+    /// The values of the first of those messages, if the client wants them decoded.
+    decoded: Option<Outputs<DecodedJson>>,
+    decoding: Option<BoxFuture<'static, Outputs<DecodedJson>>>,
     whole_reads: Pool,
     whole_read: Option<Claim>,
     /// Each partition is due, is being fetched, or waits for news.
     due: VecDeque<usize>,
-    fetching: Option<(usize, BoxFuture<'static, Result<Read, Refusal>>)>,
+    fetching: Option<(usize, BoxFuture<'static, Result<Fetched, Refusal>>)>,
     waiting: FuturesUnordered<BoxFuture<'static, Result<usize, Refusal>>>,
     /// The waiting partitions whose next messages are on their way from the archive.
     arriving: BTreeSet<usize>,
@@ -92,6 +94,7 @@ impl Reader {
             source,
             wants_all: request.partition.is_none(),
             writer,
+            decoded: None,
             decoding: None,
             whole_reads: api.whole_reads.clone(),
             whole_read: None,
@@ -123,21 +126,45 @@ impl Reader {
         self.troubles.values().next()
     }
 
-    /// Whether the next item is a gap. `None` if no item is at hand.
+    /// Whether the next item is a gap. `None` if no item is at hand, or if its value is not decoded yet.
     pub(super) fn is_gap_next(&self) -> Option<bool> {
-        self.at_hand.front().map(|(_, item, _)| matches!(item, Item::Gap(_)))
+        let is_decoded = self.decoded.as_ref().is_some_and(|decoded| !decoded.each.is_empty());
+        match self.at_hand.front()? {
+            (_, Item::Gap(_), _) => Some(true),
+            (_, Item::Message(_), _) => (is_decoded || self.writer.values != Values::Decoded).then_some(false),
+        }
     }
 
     /// Takes the next item, and writes it as JSON on one line.
     pub(super) fn take(&mut self, json: &mut Vec<u8>) {
         if let Some((index, item)) = self.take_indexed() {
-            self.writer.write(index, &item, self.decoding.as_ref(), json);
+            let decoded = self.decoded.as_mut().and_then(|decoded| decoded.each.pop_front()).flatten();
+            self.writer.write(index, &item, decoded, json);
         }
     }
 
-    /// The schemas of the message that was taken last.
-    pub(crate) fn decoding(&self) -> Option<&Decoding> {
-        self.decoding.as_ref()
+    /// The next messages at hand, up to a gap.
+    fn next_records(&self) -> Arc<[Record]> {
+        let items = self.at_hand.iter().take(DECODED_MESSAGES_MAX);
+        items
+            .map_while(|(_, item, _)| if let Item::Message(record) = item { Some(record.clone()) } else { None })
+            .collect()
+    }
+
+    /// The step that decodes those messages.
+    pub(crate) fn decode_step(&self) -> DecodeStep<'_> {
+        self.source.decode_step(self.next_records(), DECODED_BYTES_TARGET)
+    }
+
+    async fn decode_next(&mut self) {
+        if self.decoding.is_none() {
+            let source = Arc::clone(&self.source);
+            let records = self.next_records();
+            let decoding = async move { source.decode_step(records, DECODED_BYTES_TARGET).run(Decoding::decode).await };
+            self.decoding = Some(decoding.boxed());
+        }
+        self.decoded = OptionFuture::from(self.decoding.as_mut()).await;
+        self.decoding = None;
     }
 
     /// Takes the next item, with the number of its partition.
@@ -173,6 +200,8 @@ impl Reader {
 
     /// Like [`Self::fill`], but does not wait for such messages.
     pub(super) async fn fill_without_archive(&mut self) -> Result<bool, Refusal> {
+        // The memory of values that were taken has stood for their answer until now.
+        self.decoded.take_if(|decoded| decoded.each.is_empty());
         while self.at_hand.is_empty() {
             if self.fetching.is_none() {
                 // The cache holds a block that has come for a limited time only.
@@ -184,12 +213,10 @@ impl Reader {
                 let Some(index) = self.due.pop_front() else { return Ok(false) };
                 let (source, partition, start) =
                     (Arc::clone(&self.source), self.partition(index), at(self.position.offsets[index]));
-                let (delay, values) = (self.meter.settle(), self.writer.values);
+                let delay = self.meter.settle();
                 let fetching = async move {
                     OptionFuture::from(delay).await;
-                    let fetched = source.fetch(partition, start, FetchGoal::Records).await?;
-                    let decoding = values.decoding(&source.caller, source.stream.name.as_str(), &fetched.records).await;
-                    Ok(Read { fetched, decoding })
+                    source.fetch(partition, start, FetchGoal::Records).await
                 };
                 self.fetching = Some((index, fetching.boxed()));
             }
@@ -198,13 +225,16 @@ impl Reader {
             self.fetching = None;
             self.arriving.remove(&index);
             match fetched {
-                Ok(read) => self.take_in(index, read),
+                Ok(fetched) => self.take_in(index, fetched),
                 Err(refusal) if refusal.code == Code::Unavailable => {
                     self.troubles.insert(index, refusal);
                     self.waiting.push(sleep(RETRY_PAUSE).map(move |()| Ok(index)).boxed());
                 }
                 Err(refusal) => return Err(refusal),
             }
+        }
+        if self.is_gap_next().is_none() {
+            self.decode_next().await;
         }
         Ok(true)
     }
@@ -238,8 +268,7 @@ impl Reader {
         Ok(())
     }
 
-    fn take_in(&mut self, index: usize, Read { mut fetched, decoding }: Read) {
-        self.decoding = decoding;
+    fn take_in(&mut self, index: usize, mut fetched: Fetched) {
         self.troubles.remove(&index);
         let owner = Some(self.source.caller.gate.owner());
         self.whole_read = self.whole_reads.try_take(owner, 1).filter(|_| !fetched.records.is_empty());

@@ -90,7 +90,7 @@ impl ReadRequest {
             partition,
             start,
             isolation: isolation(&mut Parameters::parse_ignoring_others(query, &[&["isolation"]])?)?,
-            values: Values::Decoded,
+            values: Values::Text,
             limit: u64::MAX,
             wait: Duration::ZERO,
             credit: None,

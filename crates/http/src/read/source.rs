@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, StartPosition, StreamOutline};
-use liftbridge_gate::Slot;
+use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, Record, StartPosition, StreamOutline};
+use liftbridge_gate::{Slot, Visitor};
 use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
+use super::decoder::DecodeStep;
 use super::position::PARTITIONS_MAX;
 use super::request::ReadRequest;
 use crate::context::{Api, Caller};
@@ -33,6 +34,7 @@ pub(super) struct Source {
     pub(super) caller: Caller,
     pub(super) stream: StreamOutline,
     pub(super) isolation: Isolation,
+    visitor: Visitor,
 }
 
 /// A read that may begin.
@@ -61,7 +63,18 @@ impl Source {
             }
             None => 0..count,
         };
-        Ok(Admitted { source: Arc::new(Self { caller, stream, isolation: request.isolation }), partitions, slot })
+        let visitor = request.asker.visitor()?.clone();
+        Ok(Admitted {
+            source: Arc::new(Self { caller, stream, isolation: request.isolation, visitor }),
+            partitions,
+            slot,
+        })
+    }
+
+    /// The next step of decoding these messages.
+    pub(super) fn decode_step(&self, records: Arc<[Record]>, bytes_target: usize) -> DecodeStep<'_> {
+        let memory = self.visitor.with_allowance(self.caller.gate.claim_for_deliveries());
+        DecodeStep { caller: &self.caller, stream: self.stream.name.as_str(), records, memory, bytes_target }
     }
 
     pub(super) async fn fetch(

@@ -7,7 +7,6 @@ use liftbridge_broker::{FetchGoal, Fetched, Record, StartPosition, record_bytes}
 use liftbridge_types::{Offset, Timestamp};
 
 use super::filter::{Filter, Match};
-use super::item::Values;
 use super::source::{Source, at};
 use crate::refusal::Refusal;
 
@@ -36,7 +35,7 @@ impl Direction {
 pub(super) struct Search {
     pub(super) source: Arc<Source>,
     pub(super) direction: Direction,
-    pub(super) filter: Filter,
+    pub(super) filter: Arc<Filter>,
 }
 
 /// What one step has found.
@@ -75,18 +74,19 @@ impl Search {
             // This tells the leader that its cache can have the block back for other partitions.
             self.source.fetch(partition, StartPosition::NewOnly, FetchGoal::Position).await?;
         }
-        let Source { caller, stream, .. } = &*self.source;
-        let decoding = Values::Decoded.decoding(caller, stream.name.as_str(), &step.records).await;
-        for (count, record) in (0..).zip(&step.records) {
-            if window.match_bytes > room {
-                (window.edge, window.is_last, window.next_width) = (self.direction.before(record), false, count);
-                return Ok(window);
-            }
-            window.last_time = Some(record.time);
-            if let Some(found) = self.filter.apply(record, decoding.as_ref()) {
-                window.match_bytes += found.memory_bytes();
-                window.matches.push_back(found);
-            }
+        let records = Arc::<[Record]>::from(step.records);
+        let filter = Arc::clone(&self.filter);
+        let searching = self.source.decode_step(Arc::clone(&records), room);
+        let outputs = searching.run(move |decoding, record| filter.apply(record, Some(decoding))).await;
+        let (searched, rest) = records.split_at(outputs.each.len());
+        let memory = Arc::new(outputs.memory);
+        let matches = outputs.each.into_iter().flatten();
+        window.matches = matches.map(|found| Match { _memory: Some(Arc::clone(&memory)), ..found }).collect();
+        window.match_bytes = window.matches.iter().map(Match::memory_bytes).sum();
+        window.last_time = searched.last().map(|record| record.time);
+        if let Some(next) = rest.first() {
+            let edge = self.direction.before(next);
+            return Ok(Window { edge, is_last: false, next_width: searched.len() as u64, ..window });
         }
         let growth = if window.matches.is_empty() { GROWTH } else { 2 };
         window.next_width = window.next_width.saturating_mul(if window.read_bytes < BYTES_TARGET { growth } else { 1 });

@@ -1,6 +1,7 @@
 //! One request to the registry: its client, its parameters and its body.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -8,7 +9,7 @@ use axum::http::request::Parts;
 use liftbridge_broker::Broker;
 use liftbridge_gate::Caller;
 use liftbridge_schemas::confluent::{SchemaJson, guid_text, parse_guid};
-use liftbridge_schemas::{Code, Entry, Imported, Registration, Schema, Stored, TEXT_BYTES_MAX, View};
+use liftbridge_schemas::{Code, Entry, Imported, Registration, RegistryError, Schema, Stored, TEXT_BYTES_MAX, View};
 use liftbridge_types::SchemaType;
 use serde::de::DeserializeOwned;
 
@@ -57,7 +58,15 @@ impl Call {
 
     /// The part of a list that `offset` and `limit` name. A negative limit is none.
     pub(super) fn page<T>(&self, all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-        all.skip(self.text("offset").parse().unwrap_or(0)).take(self.text("limit").parse().unwrap_or(usize::MAX))
+        all.skip(self.offset()).take(self.limit())
+    }
+
+    pub(super) fn offset(&self) -> usize {
+        self.text("offset").parse().unwrap_or(0)
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.text("limit").parse().unwrap_or(usize::MAX)
     }
 
     pub(super) fn body<T: DeserializeOwned>(&self) -> Answered<T> {
@@ -80,15 +89,30 @@ impl Call {
         Ok(Registration { subject: subject.to_owned(), definition, normalizes: self.flag("normalize"), imported })
     }
 
+    /// Runs one job for the client in the compute pool.
+    pub(super) async fn compute<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
+    ) -> Answered<T> {
+        Ok(self.broker.schemas().compute(Some(self.caller.owner()), job).await?)
+    }
+
     pub(super) async fn view(&self, subject: Option<&str>) -> Answered<View> {
         Ok(self.caller.registry(&self.broker, subject).await?)
     }
 
     /// A schema in the form that the parameter `format` names.
-    pub(super) async fn formatted(&self, view: &View, stored: &Stored, mut json: SchemaJson) -> Answered<SchemaJson> {
+    pub(super) async fn formatted(
+        &self,
+        view: &View,
+        stored: &Arc<Stored>,
+        mut json: SchemaJson,
+    ) -> Answered<SchemaJson> {
         if stored.definition.schema_type == SchemaType::Protobuf && self.text("format") == "serialized" {
-            let bundle = view.bundle(&stored.definition)?;
-            json.schema = self.broker.schemas().compute(move || Ok(Schema::compile(&bundle)?.serialized())).await?;
+            let view = view.clone();
+            let stored = Arc::clone(stored);
+            json.schema =
+                self.compute(move || Ok(Schema::compile(&view.bundle(&stored.definition)?)?.serialized())).await?;
         }
         Ok(json)
     }

@@ -19,34 +19,74 @@ pub(super) fn cluster_id(call: &Call) -> Answered<Value> {
     Ok(json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id }))
 }
 
-/// The versions that the parameters of a list allow.
-fn listed<'a>(call: &'a Call, view: &'a View) -> impl Iterator<Item = Entry> + 'a {
-    // Java's client names all contexts, or the default one, in front of the prefix.
-    let prefix = call.text("subjectPrefix").trim_start_matches(":*:").trim_start_matches(":.:");
-    let all = view.all_after("", call.flag("deleted") || call.flag("deletedOnly"));
-    all.filter(move |it| it.at.subject.starts_with(prefix) && (it.is_deleted || !call.flag("deletedOnly")))
+/// The same with their metadata, their rules and the escapes of JSON.
+const LIST_BYTES_MAX: usize = 3 * LISTED_BYTES_MAX;
+
+/// The versions that the parameters of a list allow. Walking them takes long in a large registry.
+struct Listing {
+    view: View,
+    prefix: String,
+    with_deleted: bool,
+    with_present: bool,
+    offset: usize,
+    limit: usize,
 }
 
-pub(super) async fn subjects(call: &Call) -> Answered<Value> {
-    let view = call.view(None).await?;
-    let mut subjects = Vec::from_iter(listed(call, &view).map(|it| it.at.subject));
-    subjects.dedup();
-    Ok(call.page(subjects.into_iter()).collect())
-}
+impl Listing {
+    async fn of(call: &Call) -> Answered<Self> {
+        Ok(Self {
+            view: call.view(None).await?,
+            // Java's client names all contexts, or the default one, in front of the prefix.
+            prefix: call.text("subjectPrefix").trim_start_matches(":*:").trim_start_matches(":.:").to_owned(),
+            with_deleted: call.flag("deleted") || call.flag("deletedOnly"),
+            with_present: !call.flag("deletedOnly"),
+            offset: call.offset(),
+            limit: call.limit(),
+        })
+    }
 
-pub(super) async fn schemas(call: &Call) -> Answered<Value> {
-    let view = call.view(None).await?;
-    let mut all = Vec::from_iter(listed(call, &view));
-    if call.flag("latestOnly") {
+    fn versions(&self) -> Vec<Entry> {
+        let all = self.view.all_after("", self.with_deleted);
+        all.filter(|it| it.at.subject.starts_with(&self.prefix) && (it.is_deleted || self.with_present)).collect()
+    }
+
+    fn latest_versions(&self) -> Vec<Entry> {
+        let mut all = self.versions();
         all.reverse();
         all.dedup_by(|older, newer| older.at.subject == newer.at.subject);
         all.reverse();
+        all
     }
-    let page = Vec::from_iter(call.page(all.into_iter()));
-    if page.iter().map(|it| it.schema.definition.text.len()).sum::<usize>() > LISTED_BYTES_MAX {
-        return Err(Code::NotPermitted.because("the list has more than 16 MiB: use `offset` and `limit`").into());
+
+    fn page(&self, all: Vec<Entry>) -> impl Iterator<Item = Entry> {
+        all.into_iter().skip(self.offset).take(self.limit)
     }
-    Ok(page.iter().map(|it| json!(json_of_version(it))).collect())
+}
+
+pub(super) async fn subjects(call: &Call) -> Answered {
+    let listing = Listing::of(call).await?;
+    let list =
+        move || Ok(Value::from_iter(listing.page(listing.latest_versions()).map(|it| it.at.subject)).to_string());
+    call.compute(list).await.map(Answer::Text)
+}
+
+pub(super) async fn schemas(call: &Call) -> Answered {
+    let listing = Listing::of(call).await?;
+    let choose = if call.flag("latestOnly") { Listing::latest_versions } else { Listing::versions };
+    let list = move || {
+        let mut list = String::from("[");
+        let mut schema_bytes = 0;
+        for entry in listing.page(choose(&listing)) {
+            schema_bytes += entry.schema.definition.text.len();
+            if schema_bytes > LISTED_BYTES_MAX || list.len() > LIST_BYTES_MAX {
+                return Err(Code::NotPermitted.because("the list has more than 16 MiB: use `offset` and `limit`"));
+            }
+            list.extend((list.len() > 1).then_some(','));
+            list += &json!(json_of_version(&entry)).to_string();
+        }
+        Ok(list + "]")
+    };
+    call.compute(list).await.map(Answer::Text)
 }
 
 pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>) -> Answered {
@@ -96,10 +136,10 @@ pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Opt
 }
 
 pub(super) async fn look_up(call: &Call, subject: &str) -> Answered<Value> {
-    let (asked, view) =
-        (Registration { imported: None, ..call.registration(subject)? }, call.view(Some(subject)).await?);
+    let view = call.view(Some(subject)).await?;
+    let asked = Registration { imported: None, ..call.registration(subject)? };
     let (searched, with_deleted) = (view.clone(), call.flag("deleted"));
-    let entry = call.broker.schemas().compute(move || searched.look_up(&asked, with_deleted)).await?;
+    let entry = call.compute(move || searched.look_up(&asked, with_deleted)).await?;
     Ok(json!(call.formatted(&view, &entry.schema, json_of_version(&entry)).await?))
 }
 

@@ -15,7 +15,7 @@ use super::group_members::{admit_member, admit_question, joiner};
 use crate::failure::Failure;
 use crate::group_configs;
 use crate::session::Client;
-use crate::topics::{name_pattern, topic_name};
+use crate::topics::topic_name;
 
 impl Catalog for Client {
     fn find(&self, name: &str) -> Option<Topic> {
@@ -72,7 +72,7 @@ async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
         sent => sent.clone(),
     };
     if let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty()) {
-        beat.matching = matching_topics(client, &pattern)?;
+        beat.matching = matching_topics(client, pattern).await?;
     }
     let heard = client.context.with_groups(group_id, |groups| groups.consumer_heartbeat(&beat, client)).await?;
     heard.map_err(|code| match code {
@@ -85,10 +85,9 @@ async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
 }
 
 /// The listed topics whose whole name matches.
-fn matching_topics(client: &Client, pattern: &str) -> Result<Vec<String>, Failure> {
-    let whole = name_pattern(pattern)?;
-    let matching = client.listed_topics()?.into_iter().filter(|stream| whole.is_match(stream.name.as_str().as_bytes()));
-    Ok(matching.map(|stream| stream.name.as_str().to_owned()).collect())
+async fn matching_topics(client: &Client, pattern: String) -> Result<Vec<String>, Failure> {
+    let matching = client.matching(pattern, client.listed_topics()?, |stream| stream.name.as_str()).await?;
+    Ok(matching.iter().map(|stream| stream.name.as_str().to_owned()).collect())
 }
 
 fn reported_partitions(client: &Client, topics: &[TopicPartitions]) -> BTreeSet<Partition> {

@@ -15,7 +15,6 @@ use super::distinct;
 use super::transactions::{denied, numbers_of};
 use crate::failure::Failure;
 use crate::session::Client;
-use crate::topics::name_pattern;
 
 /// Kafka's states that no name has here.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -60,16 +59,18 @@ async fn matching(
     client: &Client,
     request: &list_transactions::Request,
 ) -> Result<Vec<list_transactions::TransactionState>, ErrorCode> {
-    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    let pattern = pattern.map(name_pattern).transpose()?;
+    // A server that coordinates no name would ask for no right below.
+    client.caller.admit_list_names(ListNames::default()).map_err(denied)?;
     let states: HashSet<_> = request.state_filters.iter().map(String::as_str).collect();
     let ids: HashSet<_> = request.producer_id_filters.iter().collect();
     let is_wanted = |it: &list_transactions::TransactionState| {
         (states.is_empty() || states.contains(it.transaction_state.as_str()))
             && (ids.is_empty() || ids.contains(&it.producer_id))
-            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(it.transactional_id.as_bytes()))
     };
-    let (mut listed, older_than) = (Vec::new(), Some(request.duration_filter).filter(|age| *age >= 0));
+    let older_than = Some(request.duration_filter).filter(|age| *age >= 0);
+    let mut listed = Vec::new();
+    // The list may have to wait for a thread.
+    let mut memory = client.caller.claim();
     for partition in client.broker().transactions().coordinated() {
         let mut next = Some(String::new());
         while let Some(after) = next {
@@ -80,11 +81,20 @@ async fn matching(
                 producer_id: name.producer.id.get().cast_signed(),
                 transaction_state: state_of(name.phase).to_owned(),
             };
-            listed.extend(page.into_iter().map(brief).filter(is_wanted));
+            let wanted = Vec::from_iter(page.into_iter().map(brief).filter(is_wanted));
+            let bytes: usize = wanted.iter().map(|state| size_of_val(state) + state.transactional_id.len()).sum();
+            if !memory.try_resize(memory.size() + bytes) {
+                memory.refuse();
+                return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
+            listed.extend(wanted);
             tokio::task::yield_now().await;
         }
     }
-    Ok(listed)
+    let Some(pattern) = request.transactional_id_pattern.clone().filter(|pattern| !pattern.is_empty()) else {
+        return Ok(listed);
+    };
+    Ok(client.matching(pattern, listed, |state| &state.transactional_id).await?)
 }
 
 pub(super) async fn describe(

@@ -94,7 +94,7 @@ impl<'a> Publishes<'a> {
     /// Takes a message in. Call [`Publishes::hand_over`] when no more are at hand.
     pub(super) fn add(&mut self, json: &RawValue) {
         let schemas = self.source.caller.broker.schemas();
-        let intake = schemas.rehearsal(&self.source.stream);
+        let intake = schemas.rehearsal(&self.source.stream, self.source.caller.gate.owner());
         let row = || JsonMessage::parse(json.get()).ok().filter(JsonMessage::has_json)?.into_message().ok();
         let Some(encoding) = intake.and_then(|intake| Some(encode_message(intake, schemas.is_outside(), row()?)))
         else {
@@ -103,11 +103,7 @@ impl<'a> Publishes<'a> {
         let mut encoding = Box::pin(encoding.map_ok(Some));
         match encoding.as_mut().now_or_never() {
             Some(encoding) => self.add_with(json, encoding),
-            None => {
-                // A task, because other rows wait for its turn, and a socket is not polled while its client is slow.
-                let task = tokio::spawn(encoding).map(|done| done.unwrap_or_else(|_| Err(Refusal::stopping())));
-                self.held = Some(Held { json: json.to_owned(), encoding: Box::pin(task) });
-            }
+            None => self.held = Some(Held { json: json.to_owned(), encoding }),
         }
     }
 

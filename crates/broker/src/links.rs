@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_keeper::WARNING_PREFIX;
 use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, Stream};
+use liftbridge_partition::Publish;
 use liftbridge_schemas::Change;
 use liftbridge_types::{
     AckPolicy, BrokerId, LinkedStream, Message, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
@@ -144,19 +146,33 @@ impl LinkCalls<'_> {
         self.broker.reading().fetch(Authorized::internal(fetch)).await
     }
 
-    /// Publishes messages in their order, and waits until they are committed.
+    /// Publishes the server's own messages in their order, and waits until they are committed.
     ///
     /// # Errors
     /// When one is not.
     pub async fn publish(self, stream: &str, partition: PartitionId, messages: Vec<Message>) -> Result<(), LinkError> {
+        self.publish_for(stream, partition, messages, |request| Ok(Authorized::internal(request))).await
+    }
+
+    /// The same for a client's messages. `authorize` decides about each of them.
+    ///
+    /// # Errors
+    /// When one is refused, or not committed.
+    pub async fn publish_for(
+        self,
+        stream: &str,
+        partition: PartitionId,
+        messages: Vec<Message>,
+        authorize: impl Fn(Publish) -> Result<Authorized<Publish>, LinkError>,
+    ) -> Result<(), LinkError> {
         let mut outcomes = Vec::new();
         for message in messages {
             let (reply, outcome) = liftbridge_partition::PublishReply::one();
-            let request =
-                liftbridge_partition::Publish::new(stream.into(), partition.to_wire(), message, AckPolicy::All);
-            let request = liftbridge_partition::Publish { is_from_server: true, ..request };
-            self.broker.publishing().publish(Authorized::internal(request), reply).await;
+            let request = Publish::new(stream.into(), partition.to_wire(), message, AckPolicy::All);
+            let request = Publish { is_from_server: true, ..request };
+            self.broker.publishing().publish(authorize(request)?, reply).await;
             outcomes.push(outcome);
+            tokio::task::consume_budget().await;
         }
         for outcome in outcomes {
             outcome.await.map_err(LinkError::unavailable)?.map_err(LinkError::unavailable)?;
@@ -222,14 +238,19 @@ impl Node {
 
     /// What operators should know about links. It names no stream, because they may not see all.
     pub(crate) fn link_trouble(&self) -> Option<String> {
-        let degraded = self.linked_streams().into_iter().filter(|it| it.is_degraded);
-        let states = BTreeSet::from_iter(degraded.map(|it| match it.link.as_str() {
+        let service = self.link_service()?;
+        let mut degraded = service.status_here();
+        degraded.retain(|it| it.is_degraded);
+        // A user can demote its own stream to a cluster that it has made up. That must not degrade this cluster.
+        let is_warning = degraded.iter().all(|it| service.is_demoted_unconfirmed(&it.stream));
+        let prefix = if is_warning { WARNING_PREFIX } else { "" };
+        let states = BTreeSet::from_iter(degraded.iter().map(|it| match it.link.as_str() {
             "" => "a stream has no link to its source".to_owned(),
             link => format!("`{link}` is {}", it.state),
         }));
         (!states.is_empty()).then(|| {
             format!(
-                "links need attention, see `links status`: {}",
+                "{prefix}links need attention, see `links status`: {}",
                 Vec::from_iter(states.into_iter().take(8)).join(", ")
             )
         })

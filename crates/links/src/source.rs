@@ -13,7 +13,7 @@ use liftbridge_proto::v1::{
     PositionsResponse, SourceDescription, SourceStream,
 };
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{group_of_cursor, matches_name};
+use liftbridge_types::{StreamName, group_of_cursor, matches_name};
 use prost::Message;
 
 use crate::Links;
@@ -23,6 +23,9 @@ use crate::stored::{Stream, span};
 /// The most patterns with a `*` in one question. Each is held against each stream.
 pub(crate) const PATTERNS_MAX: usize = 256;
 
+/// The most bytes of such a pattern. Any name fits with a `*` on each side of each character.
+const PATTERN_BYTES_MAX: usize = 512;
+
 const KINDS: [(PositionKind, &str); 3] =
     [(PositionKind::Cursor, "cursor"), (PositionKind::Kafka, "kafka"), (PositionKind::Queue, "queue")];
 
@@ -31,29 +34,40 @@ impl Links {
     ///
     /// # Errors
     /// When this cluster cannot be a source yet.
-    pub fn describe(&self, caller: &Caller, request: &DescribeSourceRequest) -> Result<SourceDescription, LinkError> {
+    pub async fn describe(
+        &self,
+        caller: &Caller,
+        request: DescribeSourceRequest,
+    ) -> Result<SourceDescription, LinkError> {
         self.check_ready()?;
+        let cluster_id = self.broker.cluster_id();
+        let version = self.here().version();
         let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
-            request.patterns.iter().map(String::as_str).partition(|it| it.contains('*'));
-        if patterns.len() > PATTERNS_MAX {
-            return Err(LinkError::Refused(format!("a link has at most {PATTERNS_MAX} patterns with a `*`")));
+            request.patterns.into_iter().partition(|it| it.contains('*'));
+        if patterns.len() > PATTERNS_MAX || patterns.iter().any(|pattern| pattern.len() > PATTERN_BYTES_MAX) {
+            return Err(LinkError::Refused(format!(
+                "a link has at most {PATTERNS_MAX} patterns with a `*`, of at most {PATTERN_BYTES_MAX} bytes each"
+            )));
         }
-        let (cluster_id, version, schema_registry) =
-            (self.broker.cluster_id(), self.here().version(), self.here().schema_registry());
-        let mut streams = Vec::new();
+        let mut all = Vec::new();
         if version != request.known_version {
-            streams = self.here().state(|state| {
-                let fits = |name: &str| names.contains(name) || patterns.iter().any(|it| matches_name(it, name));
-                state.streams().iter().filter(|it| fits(it.name.as_str())).map(|it| Stream::of(state, it)).collect()
-            });
+            all = self.here().state(|state| state.streams().iter().map(|stream| stream.name.clone()).collect());
         }
-        streams.retain(|it| self.may_travel(it.name()) && (it.name() != SCHEMAS.name || names.contains(it.name())));
-        streams.retain(|it| caller.may(Need::on(Action::Subscribe, it.name())));
+        let client = caller.clone();
+        let is_wanted = move |name: &StreamName| {
+            let name = name.as_str();
+            let fits_pattern = || name != SCHEMAS.name && patterns.iter().any(|pattern| matches_name(pattern, name));
+            client.may(Need::on(Action::Subscribe, name)) && (names.contains(name) || fits_pattern())
+        };
+        let wanted = self.broker.compute().matching(caller.owner(), all, is_wanted).await;
+        let wanted = wanted.map_err(|full| LinkError::Refused(full.to_string()))?;
+        let streams =
+            wanted.iter().filter(|name| self.may_travel(name.as_str())).filter_map(|name| self.stream(name.as_str()));
         Ok(SourceDescription {
             cluster_id,
             version,
-            schema_registry,
-            streams: streams.iter().map(|it| self.source_stream(it)).collect(),
+            schema_registry: self.here().schema_registry(),
+            streams: streams.map(|stream| self.source_stream(&stream)).collect(),
         })
     }
 
@@ -94,8 +108,9 @@ impl Links {
     /// When a server that keeps some does not answer.
     pub async fn positions(&self, caller: &Caller, request: PositionsRequest) -> Result<PositionsResponse, LinkError> {
         self.check_ready()?;
-        let streams =
-            request.streams.into_iter().filter(|name| caller.may(Need::on(Action::Subscribe, name))).collect();
+        // These names go to all servers, so made-up ones are left out.
+        let is_readable = |name: &String| caller.may(Need::on(Action::Subscribe, name)) && self.stream(name).is_some();
+        let streams = request.streams.into_iter().filter(is_readable).collect();
         let may_see = |it: &Positions| match it.kind {
             PositionKind::Cursor if group_of_cursor(&it.name).is_none() => {
                 caller.may(Need::on(Action::FetchCursor, &it.stream))
@@ -111,6 +126,9 @@ impl Links {
 
     /// The positions of this cluster, one entry for each group and stream.
     pub(crate) async fn all_positions(&self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
+        if streams.is_empty() {
+            return Ok(Vec::new());
+        }
         let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
         let question = LinkQuestion { positions, mirrors: Vec::new() }.encode_to_vec().into();
         let mut all = self.here().queue_positions(streams).await?;

@@ -203,6 +203,11 @@ impl LinkService for Links {
         answering.boxed()
     }
 
+    fn is_demoted_unconfirmed(&self, stream: &str) -> bool {
+        let was_demoted = |stream: &Stream| stream.stored.was_source || stream.stored.rival.is_some();
+        self.stream(stream).filter(was_demoted).is_some_and(|stream| self.check_compared(&stream).is_err())
+    }
+
     fn has_to_skip_schema_ids(&self) -> bool {
         self.stream(SCHEMAS.name).is_some_and(|stream| stream.stored.skips_ids)
     }

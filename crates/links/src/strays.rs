@@ -1,14 +1,51 @@
 //! Strays are the messages of a former source that were never copied before a takeover.
 
 use bytes::Bytes;
-use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition};
+use liftbridge_auth::Limit;
+use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition, record_bytes, record_memory_bytes};
 use liftbridge_commitlog::{Batch, Record};
+use liftbridge_gate::Caller;
+use liftbridge_pool::Claim;
 use liftbridge_proto::v1::{PartitionSpan, ReturnStraysRequest};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, PartitionId};
 
 use crate::Links;
 use crate::steward::refused;
 use crate::stored::Stream;
+
+/// Returned strays are unpacked and published in parts of about this much memory.
+const PART_BYTES_TARGET: usize = 256 * 1024;
+
+/// About the memory of a message that waits for its commit, besides its record.
+const PUBLISH_BYTES: usize = 256;
+
+/// The next part of the strays that a caller has sent.
+struct Unpacked {
+    records: Vec<Record>,
+    /// The batches after them.
+    rest: Bytes,
+    _memory: Claim,
+}
+
+impl Unpacked {
+    fn first_of(mut rest: Bytes, mut memory: Claim) -> Result<Self, LinkError> {
+        let mut records = Vec::new();
+        let mut unpacked_bytes = 0;
+        while !rest.is_empty() && memory.size().max(unpacked_bytes) < PART_BYTES_TARGET {
+            let batch = Batch::parse(&rest).map_err(refused)?;
+            rest = rest.slice(batch.bytes().len()..);
+            unpacked_bytes += batch.unpacked_bytes();
+            for record in batch.records() {
+                let record = record.map_err(refused)?;
+                if !memory.try_resize(memory.size() + record_memory_bytes(&record) + PUBLISH_BYTES) {
+                    return Err(LinkError::unavailable(memory.refuse()));
+                }
+                records.push(record);
+            }
+        }
+        Ok(Self { records, rest, _memory: memory })
+    }
+}
 
 /// Some strays of one partition, and the offset after them.
 struct Strays {
@@ -62,7 +99,8 @@ impl Links {
     pub(crate) async fn save_strays(&self, stream: &Stream) -> Result<(), LinkError> {
         let save = |Strays { partition, records, .. }| async move {
             let name = self.make_side_stream(stream, "strays").await?;
-            self.publish_strays(&name, PartitionId::default(), &id_prefix(stream, partition), records).await
+            let messages = self.as_messages(&id_prefix(stream, partition), records);
+            self.here().publish(&name, PartitionId::default(), messages).await
         };
         self.move_strays(stream, save).await
     }
@@ -123,11 +161,11 @@ impl Links {
         Ok(())
     }
 
-    /// Publishes the strays of a former source.
+    /// Publishes the strays of a former source, with the rights and the quotas of its login.
     ///
     /// # Errors
     /// When they are malformed, or one is not committed.
-    pub async fn return_strays(&self, request: ReturnStraysRequest) -> Result<(), LinkError> {
+    pub async fn return_strays(&self, caller: &Caller, request: ReturnStraysRequest) -> Result<(), LinkError> {
         let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest } = request;
         // The former source may have got more partitions during the cut.
         let count = self.stream(&stream).and_then(|it| u32::try_from(it.agreed.partitions.len()).ok());
@@ -136,25 +174,21 @@ impl Links {
             .filter(|_| !self.broker.is_servers_stream(&stream));
         let partition = partition.ok_or_else(|| refused("the stream takes no strays"))?;
         while !rest.is_empty() {
-            let (mut records, mut bytes) = (Vec::new(), 0);
-            while !rest.is_empty() && bytes < crate::UNPACKED_BYTES_MAX as usize / 8 {
-                let batch = Batch::parse(&rest).map_err(refused)?;
-                (rest, bytes) = (rest.slice(batch.bytes().len()..), bytes + batch.unpacked_bytes());
-                records.extend(batch.records().collect::<Result<Vec<_>, _>>().map_err(refused)?);
-            }
-            self.publish_strays(&stream, partition, &id_prefix, records).await?;
+            let memory = caller.claim();
+            let part = self.broker.compute().run(Some(caller.owner()), || Unpacked::first_of(rest, memory)).await?;
+            let bytes: usize = part.records.iter().map(record_bytes).sum();
+            caller.wait_for_turn(Limit::Produce, bytes as u64, None).await.map_err(LinkError::unavailable)?;
+            let messages = self.as_messages(&id_prefix, part.records);
+            self.here()
+                .publish_for(&stream, partition, messages, |request| caller.admit(request).map_err(refused))
+                .await?;
+            rest = part.rest;
         }
         Ok(())
     }
 
     /// A stray without a message id gets its old place and time as one.
-    async fn publish_strays(
-        &self,
-        stream: &str,
-        partition: PartitionId,
-        id_prefix: &str,
-        records: Vec<Record>,
-    ) -> Result<(), LinkError> {
+    fn as_messages(&self, id_prefix: &str, records: Vec<Record>) -> Vec<Message> {
         let now = self.here().now();
         let message = |record: Record| {
             let time = record.time.as_nanos();
@@ -167,7 +201,7 @@ impl Links {
             }
             Some(Message { key, value, headers })
         };
-        self.here().publish(stream, partition, records.into_iter().filter_map(message).collect()).await
+        records.into_iter().filter_map(message).collect()
     }
 }
 

@@ -2,16 +2,18 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use liftbridge_auth::{Action, Limit};
+use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
+use liftbridge_pool::Claim;
 use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
 use tokio::sync::{Mutex, mpsc, watch};
@@ -30,6 +32,9 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
 const PART_BYTES_MAX: usize = 64 * 1024;
 const SLOTS_MAX: usize = 100_000;
+/// About the memory of the task of one partition.
+const TASK_BYTES: usize = 4096;
+
 const ZSTD_LEVEL: i32 = 1;
 
 type Answers = mpsc::Sender<Result<CopyPiece, Status>>;
@@ -47,6 +52,25 @@ struct Sender {
 struct Turn {
     sent_bytes: u64,
     meter: Meter,
+}
+
+/// A partition that the caller may read, and has the memory for.
+struct Admitted {
+    want: CopyWant,
+    allowed: Authorized<()>,
+    _memory: Claim,
+}
+
+/// Batches on their way to the caller. They count until their last part is sent.
+struct CountedBytes {
+    bytes: Vec<u8>,
+    _memory: Claim,
+}
+
+impl AsRef<[u8]> for CountedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Links {
@@ -76,8 +100,23 @@ impl Links {
                     if tasks.len() + wants.len() > SLOTS_MAX {
                         return Err(Status::invalid_argument(format!("a call has at most {SLOTS_MAX} partitions")));
                     }
+                    // A caller that reads no refusals makes this loop wait, with all that it has asked for.
+                    let mut memory = sender.caller.claim();
+                    if !memory.try_resize(wants.iter().map(memory_bytes).sum::<usize>() + size_of_val(&stops[..]))
+                        && !wants.is_empty()
+                    {
+                        return Err(Status::unavailable(memory.refuse().to_string()));
+                    }
                     for want in wants {
-                        slots.insert(want.slot, tasks.spawn(sender.caller.in_turns(Arc::clone(&sender).serve(want))));
+                        let slot = want.slot;
+                        match sender.admit(want) {
+                            Ok(admitted) => {
+                                let serving = sender.caller.in_turns(Arc::clone(&sender).serve(admitted));
+                                slots.insert(slot, tasks.spawn(serving));
+                                tokio::task::consume_budget().await;
+                            }
+                            Err(trouble) => sender.send_stop(slot, trouble.into()).await,
+                        }
                     }
                     stops.iter().filter_map(|slot| slots.remove(slot)).for_each(|task| task.abort());
                 }
@@ -98,25 +137,49 @@ impl From<Trouble> for CopyStop {
     }
 }
 
-fn unreadable(failure: impl std::fmt::Display) -> CopyStop {
+fn unreadable(failure: impl Display) -> CopyStop {
     waiting(format_args!("the source cannot read the partition: {failure}")).into()
 }
 
+fn refused(refusal: impl Display) -> Trouble {
+    State::Refused.because(format_args!("the source refuses: {refusal}"))
+}
+
+fn memory_bytes(want: &CopyWant) -> usize {
+    size_of::<CopyWant>() + want.stream.len() + want.gaps.as_ref().map_or(0, |it| size_of_val(&it.gaps[..]))
+}
+
 impl Sender {
+    /// The right comes first, so a caller without it gets no task.
+    fn admit(&self, want: CopyWant) -> Result<Admitted, Trouble> {
+        let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream)).map_err(refused)?;
+        let mut memory = self.caller.claim();
+        if !memory.try_resize(TASK_BYTES + memory_bytes(&want)) {
+            return Err(waiting(format_args!("the source says: {}", memory.refuse())));
+        }
+        Ok(Admitted { want, allowed, _memory: memory })
+    }
+
     /// Returns the slot when it has ended.
-    async fn serve(self: Arc<Self>, want: CopyWant) -> u64 {
-        let refused = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
+    async fn serve(self: Arc<Self>, admitted: Admitted) -> u64 {
+        let Admitted { want, allowed, .. } = &admitted;
+        let revoked = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
         let stop = tokio::select! {
             biased;
-            Err(stop) = self.follow(&want) => stop,
-            refusal = refused => State::Refused.because(format_args!("the source refuses: {refusal}")).into(),
+            refusal = revoked => refused(refusal).into(),
+            Err(stop) = self.follow(want, allowed) => stop,
         };
-        let _ = self.answers.send(Ok(CopyPiece { slot: want.slot, stop: Some(stop), ..CopyPiece::default() })).await;
+        self.send_stop(want.slot, stop).await;
         want.slot
     }
 
-    async fn follow(&self, want: &CopyWant) -> Result<Infallible, CopyStop> {
-        let (stream, led) = self.find(want)?;
+    async fn send_stop(&self, slot: u64, stop: CopyStop) {
+        // A caller that has left needs no reason.
+        let _ = self.answers.send(Ok(CopyPiece { slot, stop: Some(stop), ..CopyPiece::default() })).await;
+    }
+
+    async fn follow(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<Infallible, CopyStop> {
+        let (stream, led) = self.find(want, allowed)?;
         let mut next = match want.after_time {
             Some(time) => {
                 led.first_stored_at(Timestamp::from_nanos(time.saturating_add(1))).await.map_err(unreadable)?
@@ -142,10 +205,7 @@ impl Sender {
     }
 
     #[expect(clippy::result_large_err, reason = "it runs once for each partition of a call")]
-    fn find(&self, want: &CopyWant) -> Result<(Stream, LedPartition), CopyStop> {
-        let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream));
-        let allowed =
-            allowed.map_err(|refusal| State::Refused.because(format_args!("the source refuses: {refusal}")))?;
+    fn find(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<(Stream, LedPartition), CopyStop> {
         self.links.check_ready().map_err(Trouble::from)?;
         let gone = || State::SourceGone.because("the source has no such stream or partition");
         let stream = self.links.stream(&want.stream).filter(|it| self.links.may_travel(it.name())).ok_or_else(gone)?;
@@ -159,7 +219,7 @@ impl Sender {
             let stop = State::Parted.because("the source has no such partition").into();
             return Err(CopyStop { lacks_partition: true, ..stop });
         };
-        match self.links.broker.reading().led(&allowed, &want.stream, want.partition.cast_signed()) {
+        match self.links.broker.reading().led(allowed, &want.stream, want.partition.cast_signed()) {
             _ if agreed.paused && !agreed.paused_itself => {
                 Err(State::Refused.because("the partition is paused in the source: resume it there").into())
             }
@@ -242,9 +302,12 @@ impl Sender {
     ) -> Result<Offset, CopyStop> {
         let mut turn = self.turn.lock().await;
         let bytes_max = self.room(&turn).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
+        let mut memory = self.caller.claim_for_deliveries();
+        memory.resize(bytes_max).await;
         let read = match led.read_for_copy(start, bytes_max, reader).await {
             Ok(read) if read.is_on_its_way => {
                 drop(turn);
+                drop(memory);
                 let _ = timeout(ARCHIVE_PATIENCE, led.wait_for_block(start, reader)).await;
                 return led.archive_outage().map(unreadable).map_or(Ok(start), Err);
             }
@@ -263,7 +326,10 @@ impl Sender {
         let packed = (self.compresses && !is_packed).then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()).flatten();
         let packed = packed.filter(|packed| packed.len() < bytes.len());
         piece.plain_bytes = packed.as_ref().map_or(0, |_| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-        let mut rest = Bytes::from(packed.unwrap_or(bytes));
+        let bytes = packed.unwrap_or(bytes);
+        // One batch can be larger than the read that was asked for.
+        memory.force(bytes.capacity());
+        let mut rest = Bytes::from_owner(CountedBytes { bytes, _memory: memory });
         loop {
             let room = self.room(&turn).await;
             // A task that is stopped here has neither sent nor counted its part.
@@ -272,6 +338,7 @@ impl Sender {
             turn.sent_bytes += batches.len() as u64;
             place.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
             if rest.is_empty() {
+                drop(rest);
                 futures_util::future::OptionFuture::from(delay).await;
                 return Ok(end);
             }

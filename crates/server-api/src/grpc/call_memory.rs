@@ -71,9 +71,9 @@ impl ConnectionMemory {
         }
         let keeps = match shape {
             Shape::Short | Shape::Subscription => Keeps::All(Fields::of(&request)),
-            Shape::Working => Keeps::Unfinished { may_wait: false },
+            Shape::Working => Keeps::Unfinished { may_wait: false, fields: Some(Fields::of(&request)) },
             // The Go client has one such call, and does not recover from its end.
-            Shape::Publishing => Keeps::Unfinished { may_wait: Arc::strong_count(&self.publishers) == 1 },
+            Shape::Publishing => Keeps::Unfinished { may_wait: Arc::strong_count(&self.publishers) == 1, fields: None },
         };
         let when_full = match shape {
             Shape::Short => WhenFull::End(trailers),

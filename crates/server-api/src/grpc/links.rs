@@ -59,7 +59,7 @@ impl ApiService {
     async fn on_describe_source(&self, call: Call<v1::DescribeSourceRequest>) -> Result<v1::SourceDescription, Status> {
         let (caller, request) = call.into_parts();
         ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
-        answer(self.links.describe(&caller, &request))
+        answer(self.links.describe(&caller, request).await)
     }
 
     async fn on_positions(&self, call: Call<v1::PositionsRequest>) -> Result<v1::PositionsResponse, Status> {
@@ -75,13 +75,14 @@ impl ApiService {
         Ok(v1::DemoteResponse { generation: answer(generation)? })
     }
 
-    /// Strays are not held against a schema. So their sender needs the right with which it could end the check.
+    /// Strays are stored as the server's own copies, which may exceed the size of a message. So their sender needs the
+    /// right with which it has demoted the stream, too.
     async fn on_return_strays(&self, call: Call<v1::ReturnStraysRequest>) -> Result<v1::ChangeLinkResponse, Status> {
         let (caller, request) = call.into_parts();
         for action in [Action::Publish, Action::AlterStream] {
             ask(&caller, Need::on(action, &request.stream))?;
         }
-        answer(self.links.return_strays(request).await).map(|()| v1::ChangeLinkResponse::default())
+        answer(self.links.return_strays(&caller, request).await).map(|()| v1::ChangeLinkResponse::default())
     }
 
     async fn on_copy(&self, call: Call<Streaming<v1::CopyRequest>>) -> Result<Pieces, Status> {
@@ -89,14 +90,14 @@ impl ApiService {
         ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         let slot = caller.open_subscription().map_err(status::refused)?;
         let (answers, pieces) = mpsc::channel(WAITING_PIECES_MAX);
-        let (copying, stopping) =
-            (Arc::clone(&self.links).copy(caller, requests, answers.clone()), self.lifetime.stopping.clone());
-        self.lifetime.tasks.spawn(async move {
+        let copying = Arc::clone(&self.links).copy(caller.clone(), requests, answers.clone());
+        let stopping = self.lifetime.stopping.clone();
+        self.lifetime.tasks.spawn(caller.in_turns(async move {
             if let Some(Err(end)) = stopping.run_until_cancelled(copying).await {
                 let _ = answers.try_send(Err(end));
             }
             drop(slot);
-        });
+        }));
         Ok(ReceiverStream::new(pieces))
     }
 }

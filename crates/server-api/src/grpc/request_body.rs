@@ -30,7 +30,8 @@ pub(super) enum Keeps {
     /// All of them, and its decoded fields: the request is in memory until it is answered.
     All(Fields),
     /// Those of the message that is arriving. A complete message counts in the admission.
-    Unfinished { may_wait: bool },
+    /// `fields` is `None` if the call has a decoder that bounds them itself.
+    Unfinished { may_wait: bool, fields: Option<Fields> },
 }
 
 /// The count of the bytes of one body.
@@ -40,6 +41,8 @@ pub(super) struct Count {
     call_bytes: usize,
     keeps: Keeps,
     unfinished: Unfinished,
+    /// The message that is arriving has at most so many fields so far.
+    unfinished_fields: usize,
     timeout: Duration,
     /// Set once the server has had to wait for the rest of the request, or of the present message.
     pace: Option<Pace>,
@@ -52,17 +55,32 @@ impl Count {
     pub(super) fn new(claim: Arc<Mutex<Claim>>, keeps: Keeps, timeout: Duration) -> Self {
         let call_bytes = claim.lock().size();
         let unfinished = Unfinished::default();
-        Self { claim, call_bytes, keeps, unfinished, timeout, pace: None, timer: None, waiting: None }
+        Self {
+            claim,
+            call_bytes,
+            keeps,
+            unfinished,
+            unfinished_fields: 0,
+            timeout,
+            pace: None,
+            timer: None,
+            waiting: None,
+        }
     }
 
     fn take(&mut self, data: &[u8]) -> Result<(), Status> {
         let (mut claim, at_hand) = (self.claim.lock(), self.unfinished.bytes() + data.len());
-        let size = match &mut self.keeps {
-            Keeps::All(fields) => claim.size() + data.len() + fields.count(data) * FIELD_BYTES,
-            Keeps::Unfinished { .. } => self.call_bytes + at_hand,
+        let new_fields = match &mut self.keeps {
+            Keeps::All(fields) | Keeps::Unfinished { fields: Some(fields), .. } => fields.count(data),
+            Keeps::Unfinished { fields: None, .. } => 0,
+        };
+        self.unfinished_fields += new_fields;
+        let size = match self.keeps {
+            Keeps::All(_) => claim.size() + data.len() + new_fields * FIELD_BYTES,
+            Keeps::Unfinished { .. } => self.call_bytes + at_hand + self.unfinished_fields * FIELD_BYTES,
         };
         if !claim.try_resize(size) {
-            let Keeps::Unfinished { may_wait: true } = self.keeps else {
+            let Keeps::Unfinished { may_wait: true, .. } = self.keeps else {
                 return Err(status::refused(claim.refuse().into()));
             };
             let mut taken = claim.another();
@@ -73,6 +91,10 @@ impl Count {
             }));
         }
         self.unfinished.advance(data);
+        if self.unfinished.bytes() < at_hand {
+            // A message has ended in this frame, so the next one has none of the earlier fields.
+            self.unfinished_fields = new_fields.min(self.unfinished.bytes());
+        }
         self.pace.take_if(|_| matches!(self.keeps, Keeps::Unfinished { .. }) && self.unfinished.bytes() < at_hand);
         self.pace.iter_mut().for_each(|pace| pace.on_bytes(data.len()));
         Ok(())
@@ -202,8 +224,8 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    const REFUSED: Keeps = Keeps::Unfinished { may_wait: false };
-    const WAITS: Keeps = Keeps::Unfinished { may_wait: true };
+    const REFUSED: Keeps = Keeps::Unfinished { may_wait: false, fields: None };
+    const WAITS: Keeps = Keeps::Unfinished { may_wait: true, fields: None };
 
     fn request(content_type: &str) -> Keeps {
         Keeps::All(Fields::of(&http::Request::post("/").header("content-type", content_type).body(()).unwrap()))

@@ -207,7 +207,7 @@ impl FarServer {
 
 impl SourceServer for FarServer {
     fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription> {
-        self.ask(|it| async move { it.links.describe(&it.caller, &request) })
+        self.ask(|it| async move { it.links.describe(&it.caller, request).await })
     }
 
     fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse> {
@@ -219,7 +219,9 @@ impl SourceServer for FarServer {
     }
 
     fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse> {
-        self.ask(|it| async move { it.links.return_strays(request).await.map(|()| ChangeLinkResponse::default()) })
+        self.ask(|it| async move {
+            it.links.return_strays(&it.caller, request).await.map(|()| ChangeLinkResponse::default())
+        })
     }
 
     fn copy(&self, mut requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces> {

@@ -84,6 +84,11 @@ impl Caller {
         self.0.actor.from
     }
 
+    /// The name that its program has given itself. It proves nothing.
+    pub fn client_id(&self) -> Option<&str> {
+        self.0.client_id.as_deref()
+    }
+
     /// Whether the client passes every rule.
     pub fn is_superuser(&self) -> bool {
         self.standing().is_superuser

@@ -4,9 +4,9 @@ use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
     DeleteStream, ElectLeader, EmptyStream, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches,
-    JoinGroup, LeaveGroup, MoveKafkaGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject,
-    ReleaseNames, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor,
-    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
+    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance,
+    SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
 };
 use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor};
 
@@ -191,21 +191,6 @@ impl Governed for SetCursor {
 
     fn needs(&self, by_file: bool) -> impl Iterator<Item = Need<'_>> {
         of_cursor(self.need(), &self.name, by_file)
-    }
-}
-
-/// The same rights as for Kafka's `OffsetCommit` and `OffsetDelete`.
-impl Governed for MoveKafkaGroup {
-    fn need(&self) -> Need<'_> {
-        let only_deletes = !self.moves.is_empty() && self.moves.iter().all(|it| it.offset.is_none());
-        Need::on(if only_deletes { Action::LeaveConsumerGroup } else { Action::JoinConsumerGroup }, &self.group)
-    }
-
-    fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        let deletes = self.moves.iter().any(|it| it.offset.is_none());
-        let deletion = deletes.then(|| Need::on(Action::LeaveConsumerGroup, &self.group));
-        let reads = self.moves.iter().map(|it| Need::on(Action::Subscribe, &it.stream));
-        [self.need()].into_iter().chain(deletion).chain(reads)
     }
 }
 

@@ -23,7 +23,7 @@ use crate::refusal::{Code, Refusal};
 /// The cursor of a group names its last message. These two values name none.
 const NO_POSITION: i64 = -1;
 const BEFORE_THE_FIRST: i64 = -2;
-/// How many partitions are asked or changed at once.
+/// How many partitions are asked at once.
 const AT_ONCE: usize = 32;
 
 /// Where a group or a queue goes on in one stream.
@@ -200,13 +200,16 @@ async fn carry_out(
 ) -> Result<(), Refusal> {
     let id = &group.name.id;
     if group.name.is_kafka {
-        let request = gate.admit(MoveKafkaGroup { group: id.clone(), moves })?;
-        return broker.kafka().move_group(request).await.map_err(|error| Refusal::of_change(&error));
+        let request = MoveKafkaGroup { group: id.clone(), moves };
+        return gate
+            .change(request, |request| broker.kafka().move_group(request))
+            .await?
+            .map_err(|error| Refusal::of_change(&error));
     }
     GroupId::new(id).map_err(|error| Refusal::bad_parameter(format!("the id of the group: {error}")))?;
-    let admit = |KafkaMove { stream, partition, offset }| {
+    let cursor = |KafkaMove { stream, partition, offset }| {
         let last = |next: Offset| next.previous().map_or(BEFORE_THE_FIRST, |last| last.get().cast_signed());
-        gate.admit(SetCursor {
+        SetCursor {
             name: CursorName { cursor: cursor_of_group(id), stream, partition },
             position: offset.map_or(NO_POSITION, last),
             stream: stream_id,
@@ -216,9 +219,9 @@ async fn carry_out(
             owner: None,
             transaction: None,
             copy: None,
-        })
+        }
     };
-    let admitted = moves.into_iter().map(admit).collect::<Result<Vec<_>, _>>()?;
-    let sets = Vec::from_iter(admitted.into_iter().map(|set| broker.cursors().set_cursor(set)));
-    stream::iter(sets).buffer_unordered(AT_ONCE).try_collect().await.map_err(|error| Refusal::of_change(&error))
+    gate.reset_group(broker, id, moves.into_iter().map(cursor).collect())
+        .await?
+        .map_err(|error| Refusal::of_change(&error))
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use liftbridge_auth::{Action, Resource};
-use liftbridge_gate::Need;
+use liftbridge_auth::{Action, Kind, Resource};
+use liftbridge_gate::{ChangeKafkaGroup, GroupChange, Need};
 use liftbridge_groups::kafka::{Group, Groups, Phase};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::delete_groups::{self, DeletableGroupResult};
@@ -13,6 +13,7 @@ use liftbridge_kafka_codec::messages::list_groups::{self, ListedGroup};
 use super::acl_mapping::authorized_operations;
 use super::group_members::admit_question;
 use super::{distinct, share_admin, share_members};
+use crate::failure::Failure;
 use crate::session::Client;
 
 /// The types of groups. The second one has its own requests.
@@ -69,11 +70,14 @@ fn described(group: &Group) -> DescribedGroup {
 }
 
 pub(super) async fn list(client: &Client, request: list_groups::Request, _version: i16) -> list_groups::Response {
-    let passes = |filter: &[String], value: &str| {
-        filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(value))
-    };
-    let phases = Phase::ALL.map(|phase| passes(&request.states_filter, phase.name()).then_some(phase));
-    let ([classic, consumer], mut groups) = (GROUP_TYPES.map(|it| (it, passes(&request.types_filter, it))), Vec::new());
+    // A filter can be long, and is held against each group.
+    let lower_case = |filter: &[String]| BTreeSet::from_iter(filter.iter().map(|it| it.trim().to_ascii_lowercase()));
+    let states = lower_case(&request.states_filter);
+    let types = lower_case(&request.types_filter);
+    let passes =
+        |filter: &BTreeSet<String>, value: &str| filter.is_empty() || filter.contains(&value.to_ascii_lowercase());
+    let phases = Phase::ALL.map(|phase| passes(&states, phase.name()).then_some(phase));
+    let ([classic, consumer], mut groups) = (GROUP_TYPES.map(|it| (it, passes(&types, it))), Vec::new());
     let listing = client.context.visit_groups(|group| {
         let (group_type, is_type_wanted) = if group.consumers.is_used { consumer } else { classic };
         let may_see = || client.caller.may(Need::on(Action::DescribeConsumerGroups, &group.id));
@@ -87,10 +91,9 @@ pub(super) async fn list(client: &Client, request: list_groups::Request, _versio
         }
     });
     let listed = listing.await;
-    if passes(&request.types_filter, share_members::GROUP_TYPE) {
+    if passes(&types, share_members::GROUP_TYPE) {
         let others = BTreeSet::from_iter(groups.iter().map(|group| group.group_id.clone()));
-        let wanted =
-            |it: &ListedGroup| passes(&request.states_filter, &it.group_state) && !others.contains(&it.group_id);
+        let wanted = |it: &ListedGroup| passes(&states, &it.group_state) && !others.contains(&it.group_id);
         groups.extend(share_members::listed(client).filter(wanted));
     }
     match listed {
@@ -103,14 +106,25 @@ pub(super) async fn delete(client: &Client, request: delete_groups::Request, _ve
     let mut results = Vec::new();
     for group_id in distinct(request.groups_names, String::clone) {
         let deleting = async {
-            client.ask(Action::LeaveConsumerGroup, &group_id)?;
             match client.context.with_groups(&group_id, |groups| groups.delete(&group_id)).await? {
                 Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(share_admin::delete_group(client, &group_id).await?),
                 deleted => deleted,
             }
         };
-        let error_code = ErrorCode::of(&deleting.await);
+        let change = ChangeKafkaGroup::new(&group_id, GroupChange::Delete, []);
+        let error_code = ErrorCode::of(&audited(client, change, deleting).await);
+        tokio::task::consume_budget().await;
         results.push(DeletableGroupResult { group_id, error_code, error_message: None });
     }
     delete_groups::Response { results, throttle_time_ms: 0 }
+}
+
+/// Checks the right for an operator's change of a group, carries the change out, and records it.
+pub(super) async fn audited<T>(
+    client: &Client,
+    change: ChangeKafkaGroup<'_>,
+    carrying_out: impl Future<Output = Result<T, ErrorCode>>,
+) -> Result<T, ErrorCode> {
+    let outcome = Box::pin(client.caller.change(change, |_| carrying_out)).await;
+    outcome.map_err(|refusal| Failure::refused(Kind::Group, &refusal))?
 }

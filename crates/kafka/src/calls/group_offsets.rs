@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::AgreedStream;
+use liftbridge_gate::{ChangeKafkaGroup, GroupChange, NewPosition};
 use liftbridge_groups::Transaction;
 use liftbridge_groups::kafka::{Committed, Committer, Group, KeptOffset, METADATA_BYTES_MAX};
 use liftbridge_kafka_codec::messages::offset_commit::{
@@ -27,6 +28,7 @@ use liftbridge_transactions::JoinTransaction;
 use liftbridge_types::PartitionId;
 
 use super::distinct;
+use super::group_admin::audited;
 use super::group_members::{admit_member, admit_question};
 use super::transactions::{admit_name, denied, participant_of_group, producer_of};
 use crate::failure::Failure;
@@ -82,10 +84,35 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
         is_classic_only: version < EPOCH_VERSION,
     };
     let group = &request.group_id;
-    let store = |offsets| client.context.with_groups(group, move |groups| groups.commit(group, committer, offsets));
+    let store = |offsets: Vec<((String, i32), Committed)>| async move {
+        let is_move = committer.member_id.is_empty() && is_moved_by_operator(client, group).await?;
+        let positions = offsets.iter().map(|((stream, partition), committed)| NewPosition {
+            stream,
+            partition: *partition,
+            next: Some(committed.offset),
+        });
+        let change = is_move.then(|| ChangeKafkaGroup::new(group, GroupChange::Move, positions));
+        let storing = client.context.with_groups(group, move |groups| groups.commit(group, committer, offsets));
+        match change {
+            Some(change) => Ok(audited(client, change, async { storing.await? }).await),
+            None => storing.await,
+        }
+    };
     let topics =
         commit_topics(client, admit_member(client, group), request.topics, version >= IDS_VERSION, store).await;
     offset_commit::Response { topics, throttle_time_ms: 0 }
+}
+
+/// Kafka's tools move a group by a commit without a member. A consumer that assigns its partitions itself sends the same
+/// request, but its group has never had members, and it does not have the default name of Java's admin client.
+async fn is_moved_by_operator(client: &Client, group: &str) -> Result<bool, ErrorCode> {
+    if client.caller.client_id().is_some_and(|id| id.starts_with("adminclient-")) {
+        return Ok(true);
+    }
+    client
+        .context
+        .peek_at_groups(group, |groups| groups.get(group).is_some_and(|it| !it.protocol_type.is_empty()))
+        .await
 }
 
 pub(super) async fn commit_in_transaction(
@@ -213,7 +240,13 @@ pub(super) async fn delete(client: &Client, request: offset_delete::Request, _ve
             }
             topics.push(OffsetDeleteResponseTopic { name: topic.name, partitions });
         }
-        client.context.with_groups(group, |groups| groups.delete_offsets(group, places)).await?
+        let positions =
+            places.iter().map(|(stream, partition)| NewPosition { stream, partition: *partition, next: None });
+        let change = ChangeKafkaGroup::new(group, GroupChange::DeletePositions, positions);
+        audited(client, change, async {
+            client.context.with_groups(group, |groups| groups.delete_offsets(group, places)).await?
+        })
+        .await
     };
     match deleting.await {
         Ok(codes) => {

@@ -10,7 +10,7 @@ use liftbridge_types::Offset;
 use tonic::Status;
 
 use super::admin::{GROUPS_MAX, may_describe};
-use super::admission::{Call, admit, ask};
+use super::admission::{Call, ask};
 use super::{ApiService, convert, status};
 
 impl ApiService {
@@ -42,8 +42,9 @@ impl ApiService {
             partition,
             offset: offset.map(Offset::new),
         };
-        let request = admit(&caller, MoveKafkaGroup { group, moves: moves.into_iter().map(moved).collect() })?;
-        self.broker.kafka().move_group(request).await.map_err(|error| status::of(&error))?;
+        let request = MoveKafkaGroup { group, moves: moves.into_iter().map(moved).collect() };
+        let outcome = caller.change(request, |request| self.broker.kafka().move_group(request)).await;
+        outcome.map_err(status::refused)?.map_err(|error| status::of(&error))?;
         Ok(v1::MoveKafkaGroupResponse {})
     }
 }

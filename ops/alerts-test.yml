@@ -282,6 +282,21 @@ tests:
               description: "`liftbridge_table_full` is 1 for user:ada in cursors on a."
               runbook_url: docs/alerts.md#liftbridgetablefull
 
+  - name: the owner of one queue has lost a right
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_queue_blocked{queue="billing",stream="orders"}', values: 0 0 1+0x5}
+      - {series: 'liftbridge_queue_blocked{queue="mail",stream="orders"}', values: 0+0x7}
+    alert_rule_test:
+      - alertname: LiftbridgeQueueBlocked
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: billing}
+            exp_annotations:
+              summary: The owner of a queue lacks a right for its retries or dead letters.
+              description: Failed messages of billing wait, and retention can remove them.
+              runbook_url: docs/alerts.md#liftbridgequeueblocked
+
   - name: one queue fails and misses messages, and the dead letters of another are stuck
     interval: 1m
     input_series:

@@ -180,6 +180,15 @@ groups:
           description: "{{ $value }} messages of {{ $labels.queue }} wait for their copy."
           runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
 
+      - alert: LiftbridgeQueueBlocked
+        expr: max by (job, queue) (liftbridge_queue_blocked) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The owner of a queue lacks a right for its retries or dead letters.
+          description: "Failed messages of {{ $labels.queue }} wait, and retention can remove them."
+          runbook_url: docs/alerts.md#liftbridgequeueblocked
+
       - alert: LiftbridgeLinkDown
         expr: count by (job, link) (min by (job, link, stream) (liftbridge_link_up) == 0)
         for: 10m

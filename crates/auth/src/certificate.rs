@@ -54,8 +54,8 @@ pub enum UnnamedCertificate {
     /// An authority may let clients choose one of the values, so none of them is trusted.
     #[error("the field with its name has several values")]
     Several,
-    /// Only an issuer's tokens have such names.
-    #[error("its name begins with `oidc:`")]
+    /// Only an issuer's tokens and links have such names.
+    #[error("its name begins with `oidc:` or `link:`")]
     Reserved,
 }
 
@@ -68,7 +68,9 @@ impl Identity {
         let (_, certificate) = parse_x509_certificate(der).map_err(|_| UnnamedCertificate::Missing)?;
         let found = fields.iter().map(|field| values(&certificate, *field)).find(|values| !values.is_empty());
         match found.as_deref() {
-            Some([name]) if name.starts_with(Self::OIDC_PREFIX) => Err(UnnamedCertificate::Reserved),
+            Some([name]) if name.starts_with(Self::OIDC_PREFIX) || name.starts_with(Self::LINK_PREFIX) => {
+                Err(UnnamedCertificate::Reserved)
+            }
             Some([name]) if !name.is_empty() => Ok(Self::new(Source::Certificate, name)),
             Some([_, _, ..]) => Err(UnnamedCertificate::Several),
             _ => Err(UnnamedCertificate::Missing),

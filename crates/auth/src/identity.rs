@@ -81,6 +81,9 @@ impl Identity {
     /// Begins every name from an issuer, so that the issuer cannot name a user of another source.
     pub const OIDC_PREFIX: &str = "oidc:";
 
+    /// Begins the name of the user that owns the queues which a link has copied. No client can log in with it.
+    pub const LINK_PREFIX: &str = "link:";
+
     /// A client without groups.
     pub fn new(source: Source, name: &str) -> Self {
         Self { source, name: name.into(), groups: Arc::default() }

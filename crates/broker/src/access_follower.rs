@@ -1,9 +1,12 @@
-//! The port through which the gate follows the agreed rules, users and quotas.
+//! The port through which the gate follows the agreed rules, users and quotas, and answers for work that has no
+//! request.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use liftbridge_auth::{AccessState, Identity};
+use futures_util::future::BoxFuture;
+use liftbridge_auth::{AccessState, Action, Identity, Owner};
+use liftbridge_metadata_raft::QueueOwner;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -17,6 +20,24 @@ pub trait AccessFollower: Send + Sync {
 
     /// Whether a client may read the schemas of a subject now.
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;
+
+    /// The owner of a queue as its store knows it now. The error says why nothing can be done for it.
+    fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>>;
+}
+
+/// A user for whom the server copies messages. Each answer follows the rules and quotas of its moment.
+pub trait Principal: Send + Sync {
+    /// Whose part of the pools the copies use.
+    fn owner(&self) -> &Owner;
+
+    /// Whether the user may do this to a stream.
+    fn may(&self, action: Action, stream: &str) -> bool;
+
+    /// Waits until the user's quotas let it publish.
+    fn wait_for_quotas(&self) -> BoxFuture<'_, ()>;
+
+    /// Counts a copy for the quotas and the audit log, like a message of the user.
+    fn count_copy(&self, stream: &str, bytes: usize);
 }
 
 /// What a server decides by.

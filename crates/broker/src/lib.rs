@@ -74,7 +74,7 @@ pub mod testing;
 mod transactions;
 
 pub use access::ChangeAccessError;
-pub use access_follower::{AccessFollower, AccessStanding};
+pub use access_follower::{AccessFollower, AccessStanding, Principal};
 pub use admin::{
     AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower,
     ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription,
@@ -117,6 +117,7 @@ pub use liftbridge_groups::members::{
 };
 pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
+pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
     Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MergeTerms,
@@ -136,9 +137,10 @@ pub use publish::{
     SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use queues::{
-    DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, PutQueue, QueueMember, QueuePartition,
-    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult,
-    StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, Writes, named_streams,
+    BlockedQueue, CopyRight, DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, GiveQueue,
+    PutQueue, QueueMember, QueuePartition, QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX,
+    SeekQueue, SeekTo, SettleResult, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, Writes,
+    named_streams, rights_for_copies, targets_of,
 };
 pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
 pub use reports::{

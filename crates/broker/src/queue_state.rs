@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use liftbridge_keeper::WARNING_PREFIX;
 use parking_lot::Mutex;
 
 pub(crate) use led_queue::{Led, LedQueue, Work, isolation_of};
@@ -41,13 +42,14 @@ impl LedQueues {
         self.all.lock().get(&id).cloned()
     }
 
-    /// One line for operators if messages have waited for their copies for too long. It names no queue.
+    /// One line for operators if messages have waited for their copies for too long. It names no queue. It is only a
+    /// warning, because any user can cause it with a queue of its own.
     pub(crate) fn trouble(&self) -> Option<String> {
         let queues = Vec::from_iter(self.all.lock().values().cloned());
         let count = queues.iter().filter(|queue| queue.is_stuck()).count();
         (count > 0).then(|| {
             format!(
-                "{count} of its queues have not been able to copy failed messages for a minute: see \
+                "{WARNING_PREFIX}{count} of its queues have not been able to copy failed messages for a minute: see \
                  `liftbridge-admin queues describe`"
             )
         })

@@ -8,18 +8,21 @@
 //! | `member` | a member at a leader |
 //! | `taking` | takes and settles at any server, for members without a connection |
 //! | `copying`, `reports` | dead letters and retry streams |
+//! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
 mod changing;
 mod copying;
 mod describing;
 mod member;
+mod owners;
 mod replaying;
 mod reports;
 mod running;
 mod seeking;
 mod storing;
 mod taking;
+mod targets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,14 +31,15 @@ use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{Place, QueueError, StateId, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
 
-pub(crate) use changing::targets_of;
 pub use changing::{PutQueue, QueuePlan, RemoveQueue, StreamsChange, Writes};
 pub use describing::{DescribedQueue, QueuePartition};
 pub use member::QueueMember;
+pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};
 pub use replaying::{DeadLetterFilter, DeadLetterPlace, DeadLetters, FoundLetter, ReadDeadLetters, Replay};
 pub use seeking::{SeekQueue, SeekTo};
 pub(crate) use storing::keep_states;
 pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
+pub use targets::targets_of;
 
 use crate::broker::QueueCalls;
 use crate::cluster::CATCHING_UP_PATIENCE;

@@ -260,6 +260,8 @@ pub(crate) struct QueueLoad {
     pub(crate) leaving: u64,
     pub(crate) open_for: Duration,
     pub(crate) totals: Totals,
+    /// Whether its owner lacks a right for its copies. `None` if that is not known.
+    pub(crate) is_blocked: Option<bool>,
 }
 
 impl QueueLoad {
@@ -272,6 +274,7 @@ impl QueueLoad {
             leaving: 0,
             open_for: Duration::ZERO,
             totals: Totals::default(),
+            is_blocked: None,
         }
     }
 }

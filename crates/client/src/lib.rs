@@ -121,8 +121,8 @@ pub use links::status_from_wire;
 pub use links::{LinkChange, LinkChanged, LinkOptions, LinkRules, LinkTarget, Links};
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
-    DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls, ShownSetting,
-    UpgradeState,
+    BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,
+    ShownSetting, UpgradeState,
 };
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};

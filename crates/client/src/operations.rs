@@ -39,6 +39,20 @@ pub struct DescribedServers {
     pub feature_level_newest: u32,
     /// By id.
     pub servers: Vec<DescribedServer>,
+    /// How many queues have an owner that lacks a right for their copies. [`Client::describe_servers`] does not ask.
+    pub blocked_queue_count: u32,
+    /// The first 1,000 of them that the caller may describe.
+    pub blocked_queues: Vec<BlockedQueue>,
+}
+
+/// A queue whose retries and dead letters wait from feature level 16 on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlockedQueue {
+    /// Its name.
+    pub queue: String,
+    /// What its owner lacks.
+    pub reason: String,
 }
 
 /// One server and its release.
@@ -103,7 +117,16 @@ impl Client {
     /// When no broker answers, or the broker that answers refuses.
     pub async fn describe_servers(&self) -> Result<DescribedServers, CallError> {
         let call = |mut it: OperationsClient, request| async move { it.describe_servers(request).await };
-        Ok(described(self.call_upgraded(wire::DescribeServersRequest {}, call).await?))
+        Ok(described(self.call_upgraded(wire::DescribeServersRequest { with_queues: false }, call).await?))
+    }
+
+    /// The same, with the [queues](DescribedServers::blocked_queues) that the upgrade stops.
+    ///
+    /// # Errors
+    /// When no broker answers, or the broker that answers refuses.
+    pub async fn describe_upgrade(&self) -> Result<DescribedServers, CallError> {
+        let call = |mut it: OperationsClient, request| async move { it.describe_servers(request).await };
+        Ok(described(self.call_upgraded(wire::DescribeServersRequest { with_queues: true }, call).await?))
     }
 
     /// Raises the feature level. Older releases refuse the data from then on.
@@ -225,5 +248,11 @@ fn described(wire: wire::DescribeServersResponse) -> DescribedServers {
         feature_level,
         feature_level_newest,
         servers: wire.servers.into_iter().map(server).collect(),
+        blocked_queue_count: wire.blocked_queue_count,
+        blocked_queues: wire
+            .blocked_queues
+            .into_iter()
+            .map(|it| BlockedQueue { queue: it.queue, reason: it.reason })
+            .collect(),
     }
 }

@@ -185,6 +185,7 @@ impl Caller {
         let mut notes = Vec::from_iter(notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)));
         if sees_all && is_by_rules {
             notes.extend(self.gate().ways_by_subject(&standing, need));
+            notes.extend(self.gate().ways_by_queue(&standing, need));
         }
         let explanation = (sees_all && is_by_rules).then(|| standing.rights.explain(need.action, need.resource));
         Ok(Explained { is_allowed: standing.allows(need), explanation, notes })

@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 
+/// The name of the client on the socket in the data directory.
+pub(crate) const LOCAL_NAME: &str = "local";
+
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Door {

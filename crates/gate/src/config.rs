@@ -15,6 +15,8 @@ pub struct GateConfig {
     pub is_required: bool,
     /// The clients that pass every rule.
     pub superusers: Vec<Superuser>,
+    /// Whether clients can log in with a certificate.
+    pub accepts_certificates: bool,
     /// The fields of a certificate that give its client's name.
     pub certificate_fields: Vec<CertificateField>,
     /// The order in which stores are asked for a name.
@@ -44,6 +46,7 @@ impl Default for GateConfig {
         Self {
             is_required: false,
             superusers: Vec::new(),
+            accepts_certificates: false,
             certificate_fields: vec![CertificateField::CommonName],
             store_order: vec![Source::Agreed],
             stores: Vec::new(),

@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use liftbridge_audit::{AuditLog, Class, Event};
 use liftbridge_auth::{AccessMode, AccessState, Identity, Policy, Source};
-use liftbridge_broker::{AccessFollower, AccessStanding, Broker};
+use liftbridge_broker::{AccessFollower, AccessStanding, Broker, Principal, QueueOwner};
 use liftbridge_policy_file::PolicyFile;
 use metrics::gauge;
 use tokio::sync::watch;
@@ -234,6 +235,10 @@ impl AccessFollower for Shared {
         let view = self.view();
         view.mode != AccessMode::Enforce
             || Standing::new(self, view, self.logins.remote_users.with_present_groups(client)).allows(to_read(subject))
+    }
+
+    fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>> {
+        Box::pin(async move { Ok(Box::new(Gate(self).caller_for(&owner).await?) as Box<dyn Principal>) })
     }
 
     fn standing(&self) -> AccessStanding {

@@ -26,6 +26,8 @@ mod meter;
 mod metrics;
 mod needs;
 mod pass;
+mod queue_owners;
+mod queue_ways;
 mod queues;
 mod rechecks;
 mod refusal;

@@ -132,7 +132,12 @@ impl Governed for QueuePlan {
 impl Change for QueuePlan {
     fn details(&self) -> String {
         let settings = self.after.texts().iter().map(|(name, text)| format!(" {name}={text}"));
-        format!("streams={}{}", Vec::from_iter(named_streams(&self.after)).join(","), String::from_iter(settings))
+        let owner = self.after.owner().map(|owner| format!(" owner={}", owner.name())).unwrap_or_default();
+        format!(
+            "streams={}{}{owner}",
+            Vec::from_iter(named_streams(&self.after)).join(","),
+            String::from_iter(settings)
+        )
     }
 }
 
@@ -171,7 +176,7 @@ impl Caller {
         Ok(broker.queues().find(name).await?)
     }
 
-    fn check_first(&self, need: Need<'_>) -> Result<(), Refusal> {
+    pub(crate) fn check_first(&self, need: Need<'_>) -> Result<(), Refusal> {
         if self.may(need) { self.check_login(&self.standing()) } else { self.ask(need).map(drop) }
     }
 
@@ -226,9 +231,11 @@ impl Caller {
         self.check_first(to_join(&request.name))?;
         request.streams.added().iter().try_for_each(|name| self.check_first(Need::on(Action::Subscribe, name)))?;
         for _ in 0..PLANS_MAX {
-            let plan = broker.queues().plan(request, self.owner()).await?;
+            let mut plan = broker.queues().plan(request, self.owner()).await?;
             self.confirm(&plan)?;
             plan.missing.iter().try_for_each(|stream| self.confirm(stream))?;
+            broker.queues().check_targets(&plan)?;
+            self.choose_owner(broker, &mut plan, request.writes).await;
             if is_trial || plan.is_empty() {
                 return Ok(Arc::new(plan.after));
             }
@@ -307,6 +314,10 @@ impl Caller {
         if queue.settings().reports {
             self.confirm(&Need::on(Action::Publish, &retry_stream(queue.name.as_str())))?;
         }
-        Ok(self.change(request, |request| broker.queues().replay(request)).await??)
+        if queue.settings().reports || request.publishes {
+            // One call copies a bounded part, and the next one waits for it.
+            self.wait_for_turn(Limit::Produce, 0, None).await?;
+        }
+        Ok(self.change(request, |request| broker.queues().replay(request, Box::new(self.clone()))).await??)
     }
 }

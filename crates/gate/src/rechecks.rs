@@ -24,6 +24,9 @@ const QUESTIONS_MAX: usize = 2;
 /// Tokens of one user cause at most one question in this time, because an ended token can come again and again.
 const QUESTION_PAUSE: Duration = Duration::from_millis(500);
 
+/// After a question about an absent user has failed, its work goes on by the last answer for this long.
+const FAILURE_PAUSE: Duration = Duration::from_secs(30);
+
 impl Shared {
     /// Ties a login to its user, and takes in what the store has just said. Other stores than LDAP and SQL need none.
     pub(crate) fn follow_user(&self, login: &mut Login, found: &Found, asked_at: Duration) {
@@ -55,6 +58,30 @@ impl Shared {
         user.refusal(login.user_version, self.uptime()).map_or(Ok(()), Err)?;
         login.identity.groups = user.groups().unwrap_or_default();
         Ok(Login { remote_user: Some(user), ..login })
+    }
+
+    /// A login for a user that has no connection, such as the owner of a queue. `None` if it cannot log in.
+    pub(crate) async fn follow_absent_user(&self, identity: &Identity) -> Result<Option<Login>, Refusal> {
+        let user = self.logins.remote_users.get_or_add(identity);
+        let is_due = || {
+            let known = user.known.lock();
+            !is_within(known.answered_at, self.recheck_age(), self.uptime())
+                && (known.asked_at == known.answered_at || !is_within(known.asked_at, FAILURE_PAUSE, self.uptime()))
+        };
+        if is_due() {
+            let _turn = user.asking.lock().await;
+            if is_due()
+                && let Err(error) = self.ask_again(&user).await
+            {
+                self.log_store_error(identity.source, &error);
+            }
+        }
+        let login = Login::of(identity.clone());
+        match user.refusal(login.user_version, self.uptime()) {
+            None => Ok(Some(Login { remote_user: Some(user), ..login })),
+            Some(Refusal::LoginEnded) => Ok(None),
+            Some(refusal) => Err(refusal),
+        }
     }
 
     /// The age at which an answer is renewed. The other half of the time is for the round and for slow answers.

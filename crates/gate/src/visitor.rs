@@ -11,7 +11,7 @@ use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::accounts::Slot;
-use crate::arrival::{Arrival, Door, Transport};
+use crate::arrival::{Arrival, Door, LOCAL_NAME, Transport};
 use crate::caller::Caller;
 use crate::credentials::Credentials;
 use crate::gate::{Gate, Shared};
@@ -60,7 +60,7 @@ impl Gate {
             Transport::Tls(from, der) => {
                 (der.map(|der| self.identity_in(der, from)).unwrap_or_default(), Some(from), true)
             }
-            Transport::Local => (Identity::new(Source::Local, "local"), None, false),
+            Transport::Local => (Identity::new(Source::Local, LOCAL_NAME), None, false),
         };
         let name = match door {
             Door::Grpc => "grpc",

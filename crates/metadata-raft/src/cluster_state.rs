@@ -24,7 +24,7 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Links, Nodes,
 /// Level 10 ties producers to their users, and gives each user a share of the tables that all users fill.
 /// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
-/// Level 16 records lost messages and unclean elections, and marks internal streams.
+/// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 pub const FEATURE_LEVEL: u32 = REPAIRS_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.

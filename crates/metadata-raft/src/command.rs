@@ -52,6 +52,9 @@ pub const CONSUMER_GROUPS_LEVEL: u32 = 12;
 /// The feature level from which a cluster may have queues.
 pub const QUEUES_LEVEL: u32 = 13;
 
+/// The feature level from which the copies of a queue need the rights of its owner.
+pub const QUEUE_OWNERS_LEVEL: u32 = 16;
+
 /// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
 pub const SCHEMAS_LEVEL: u32 = 14;
 
@@ -155,6 +158,7 @@ impl Command {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
+            Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(_) => LINKS_LEVEL,
             Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
             Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,

@@ -59,9 +59,9 @@ pub use command::{
     FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup,
     LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
     PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader,
-    QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount,
-    ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly, SetReplicaCount,
-    TRANSACTIONS_LEVEL, TrimPartition,
+    QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker,
+    ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly,
+    SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -81,6 +81,6 @@ pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, RaftProgress, Stan
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
     ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, LinkEntry, Linked, LinkedPartition, Links, Loss,
-    NamedProducer, Node, Nodes, Partition, PartitionArchive, Producers, Queue, QueuedStream, Queues,
+    NamedProducer, Node, Nodes, Partition, PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues,
     ReassignedPartition, RoundAnswer, Stream, Streams, Uploader,
 };

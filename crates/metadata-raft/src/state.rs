@@ -21,6 +21,6 @@ pub use links::{LinkEntry, Linked, LinkedPartition, Links};
 pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Loss, Partition};
 pub use producers::{NamedProducer, Producers};
-pub use queues::{Queue, QueuedStream, Queues};
+pub use queues::{Queue, QueueOwner, QueuedStream, Queues};
 pub(crate) use streams::is_created_by_servers;
 pub use streams::{Stream, Streams};

@@ -5913,6 +5913,7 @@ pub struct QueueState {
     pub version: u64,
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
+    /// The client that has created it, in whose share it counts.
     #[prost(string, optional, tag = "4")]
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "5")]
@@ -5923,6 +5924,19 @@ pub struct QueueState {
     pub streams: ::prost::alloc::vec::Vec<QueuedStreamState>,
     #[prost(bool, tag = "8")]
     pub is_share_group: bool,
+    /// From feature level 16 on. The user for whom the servers copy its messages. Absent: the user in `owner`, if any.
+    #[prost(message, optional, tag = "9")]
+    pub runs_as: ::core::option::Option<QueueOwnerState>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueOwnerState {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// What has vouched for the name, as the audit log writes it. Absent: only the name is known.
+    #[prost(string, optional, tag = "2")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueSettingState {
@@ -6145,7 +6159,11 @@ pub struct RejectedLastInSync {
     pub partitions: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeServersRequest {}
+pub struct DescribeServersRequest {
+    /// Whether the answer has the blocked queues. For that, their owners may have to be looked up in LDAP or SQL.
+    #[prost(bool, tag = "1")]
+    pub with_queues: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinalizeUpgradeRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6160,6 +6178,19 @@ pub struct DescribeServersResponse {
     /// By id.
     #[prost(message, repeated, tag = "4")]
     pub servers: ::prost::alloc::vec::Vec<DescribedServer>,
+    /// The queues whose owners lack a right for their copies. From feature level 16 on, these copies wait.
+    #[prost(uint32, tag = "5")]
+    pub blocked_queue_count: u32,
+    /// The first 1,000 of them that the caller may describe.
+    #[prost(message, repeated, tag = "6")]
+    pub blocked_queues: ::prost::alloc::vec::Vec<BlockedQueue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockedQueue {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribedServer {
@@ -7590,6 +7621,17 @@ pub struct QueueDefinition {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Absent: it has none, and its copies need no right.
+    #[prost(string, optional, tag = "4")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GiveQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// A user with a password, or `cert:NAME`, `oidc:NAME` or `link:NAME`.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueRequest {
@@ -8013,6 +8055,31 @@ pub mod queues_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Gives a queue another owner: the user with whose rights and quotas the servers copy its failed messages.
+        pub async fn give_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GiveQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueDefinition>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/GiveQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes a queue. Its streams stay.
         pub async fn remove_queue(
             &mut self,
@@ -8197,6 +8264,11 @@ pub mod queues_server {
         async fn put_queue(
             &self,
             request: tonic::Request<super::PutQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status>;
+        /// Gives a queue another owner: the user with whose rights and quotas the servers copy its failed messages.
+        async fn give_queue(
+            &self,
+            request: tonic::Request<super::GiveQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status>;
         /// Deletes a queue. Its streams stay.
         async fn remove_queue(
@@ -8475,6 +8547,49 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/GiveQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct GiveQueueSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::GiveQueueRequest>
+                    for GiveQueueSvc<T> {
+                        type Response = super::QueueDefinition;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GiveQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::give_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GiveQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

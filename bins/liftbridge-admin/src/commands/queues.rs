@@ -41,6 +41,14 @@ pub(crate) enum QueuesCommand {
         #[command(flatten)]
         confirmation: ConfirmationArguments,
     },
+    /// Give a queue another owner. Its retries and dead letters are copied with the rights and quotas of that user.
+    Give {
+        /// The name of the queue.
+        queue: String,
+        /// A user with a password, or cert:NAME, oidc:NAME or link:NAME.
+        #[arg(long, value_name = "USER")]
+        to: String,
+    },
     /// Delete a queue. Its streams and its dead letters stay.
     Delete {
         /// The name of the queue.
@@ -170,6 +178,10 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
             }
             let view = DefinitionView::of(&client.alter_queue(&queue, changes(streams, settings)).await?);
             output.result(&view, || format!("changed the queue `{queue}`\n{}", view.text()))
+        }
+        QueuesCommand::Give { queue, to } => {
+            let view = DefinitionView::of(&client.give_queue(&queue, &to).await?);
+            output.result(&view, || format!("gave the queue `{queue}` to `{to}`\n{}", view.text()))
         }
         QueuesCommand::Delete { queue, confirmation } => {
             confirmation.confirm(&format!("delete the queue `{queue}`, and forget which messages it has done"))?;

@@ -10,6 +10,7 @@ use crate::reports::QueueLoad;
 const BACKLOG: &str = "liftbridge_queue_backlog";
 const OPEN: &str = "liftbridge_queue_open";
 const LEAVING: &str = "liftbridge_queue_leaving";
+const BLOCKED: &str = "liftbridge_queue_blocked";
 const OLDEST_OPEN: &str = "liftbridge_queue_oldest_open_seconds";
 const GIVEN: &str = "liftbridge_queue_given_total";
 const ACKED: &str = "liftbridge_queue_acked_total";
@@ -24,9 +25,12 @@ const LOADS_MAX: usize = 5000;
 /// Shows queues to the recorder of one scrape.
 pub(super) fn show_queues(loads: &[QueueLoad]) {
     describe();
-    for QueueLoad { queue, stream, backlog, open, leaving, open_for, totals } in loads.iter().take(LOADS_MAX) {
+    for QueueLoad { queue, stream, backlog, open, leaving, open_for, totals, is_blocked } in
+        loads.iter().take(LOADS_MAX)
+    {
         let labels = vec![Label::new("queue", queue.to_string()), Label::new("stream", stream.to_string())];
-        for (name, count) in [(BACKLOG, *backlog), (OPEN, Some(*open)), (LEAVING, Some(*leaving))] {
+        let blocked = is_blocked.map(u64::from);
+        for (name, count) in [(BACKLOG, *backlog), (OPEN, Some(*open)), (LEAVING, Some(*leaving)), (BLOCKED, blocked)] {
             count.inspect(|count| metrics::gauge!(name, labels.clone()).set(as_gauge(*count)));
         }
         metrics::gauge!(OLDEST_OPEN, labels.clone()).set(open_for.as_secs_f64());
@@ -44,6 +48,7 @@ fn describe() {
     metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never given, by queue and stream.");
     metrics::describe_gauge!(OPEN, Unit::Count, "Messages that a queue has given and that are not done.");
     metrics::describe_gauge!(LEAVING, Unit::Count, "Open messages that wait for their copy in the dead letter stream.");
+    metrics::describe_gauge!(BLOCKED, "1 if the owner of the queue lacks a right for its retries or dead letters.");
     metrics::describe_gauge!(OLDEST_OPEN, Unit::Seconds, "For how long the oldest open message has been open.");
     metrics::describe_counter!(GIVEN, Unit::Count, "Messages given to members, with each try.");
     metrics::describe_counter!(ACKED, Unit::Count, "Messages that members have acknowledged.");

@@ -11,11 +11,12 @@ use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor, SetCursor};
 use liftbridge_groups::kafka::{
     Group, Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group,
 };
-use liftbridge_metadata_raft::{Queue, QueuedStream, Stream};
+use liftbridge_metadata_raft::{Queue, QueueOwner, QueuedStream, Stream};
 use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, StreamId, group_of_cursor};
 
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
+use crate::queues::rights_for_copies;
 use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
@@ -176,12 +177,14 @@ impl LinkCalls<'_> {
         Ok(all)
     }
 
-    /// Stores positions in `stream`. A queue needs those of all partitions, and begins anew there.
+    /// Stores the positions that a link has copied for `stream`. A queue needs those of all partitions, and begins anew
+    /// there.
     ///
     /// # Errors
     /// When the group has members, or its keeper does not answer.
     pub async fn store_positions(
         self,
+        link: &str,
         stream: &Stream,
         positions: &Positions,
         copy: PositionCopy,
@@ -221,11 +224,15 @@ impl LinkCalls<'_> {
                 stream::iter(offsets.clone()).map(set).buffer_unordered(STORED_TOGETHER).try_collect().await
             }
             PositionKind::Kafka => self.store_for_kafka(stream, positions, copy).await.map_err(LinkError::unavailable),
-            PositionKind::Queue => self.store_for_queue(stream, name, offsets, queue.clone()).await,
+            PositionKind::Queue => self.store_for_queue(link, stream, name, offsets, queue.clone()).await,
         }
     }
 
-    async fn store_for_kafka(
+    /// The same for a group of Kafka's clients.
+    ///
+    /// # Errors
+    /// See [`Self::store_positions`].
+    pub async fn store_for_kafka(
         self,
         stream: &Stream,
         Positions { name: group, offsets, texts, .. }: &Positions,
@@ -250,6 +257,7 @@ impl LinkCalls<'_> {
 
     async fn store_for_queue(
         self,
+        link: &str,
         stream: &Stream,
         name: &str,
         offsets: &BTreeMap<u32, i64>,
@@ -259,12 +267,21 @@ impl LinkCalls<'_> {
         queues.make_store().await.map_err(LinkError::unavailable)?;
         let mut queue =
             queues.known(name).as_deref().cloned().unwrap_or_else(|| Queue::new(id, None, facts.has_kafka_defaults));
+        let rights_before = rights_for_copies(&queue);
+        let had_bodies = queue.settings().dead_letter_body;
         queue.set_texts(facts.settings).map_err(LinkError::unavailable)?;
         queue.is_share_group |= facts.is_share_group;
         let start = |id: u32| Offset::new(offsets.get(&id).map_or(0, |offset| offset.unsigned_abs()));
         let mut starts = Vec::from_iter(stream.numbered_partitions().map(|(id, _)| start(id.get())));
         while starts.pop_if(|start| *start == Offset::ZERO).is_some() {}
         queue.streams.insert(stream.name.clone(), QueuedStream { generation: 0, stream_id: stream.id, starts });
+        // The source's users choose these settings, and their names and rights mean nothing here. So they must not
+        // decide what is copied with the rights of a local owner, or with none.
+        let copies_more = rights_for_copies(&queue).iter().any(|right| !rights_before.contains(right))
+            || queue.settings().dead_letter_body && !had_bodies;
+        if queue.id == 0 || copies_more {
+            queue.assigned_owner = Some(QueueOwner::of_link(link));
+        }
         queues.commit(queue).await.map_err(LinkError::unavailable)?.map(drop).ok_or(LinkError::Stale)
     }
 }

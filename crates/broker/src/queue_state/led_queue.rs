@@ -19,7 +19,7 @@ use super::memory::QueueMemory;
 use super::shelves::Shelved;
 use super::source::Source;
 
-/// Health is degraded when copies have failed for this long.
+/// Health has a warning when copies have failed for this long.
 const STUCK_AFTER: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl LedQueue {
     }
 
     fn count_memory(&self, led: &mut Led) {
-        let (owner, bytes) = (led.queue.owner.as_ref(), led.dispatcher.bytes());
+        let (owner, bytes) = (led.queue.creator.as_ref(), led.dispatcher.bytes());
         self.memory.resize(owner, std::mem::replace(&mut led.counted_bytes, bytes), bytes);
         led.dispatcher.set_room(if led.is_store_full { 0 } else { self.memory.room(owner) });
     }

@@ -12,6 +12,7 @@ use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaC
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
 use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs};
 
+use super::targets::{own_dead_letter_stream, targets_of};
 use crate::broker::QueueCalls;
 use crate::errors::{CreateStreamError, NotAgreed};
 use crate::requests::{CreateStream, ReplicationFactor};
@@ -120,12 +121,6 @@ impl QueuePlan {
     }
 }
 
-/// The streams to which a queue copies messages.
-pub(crate) fn targets_of(queue: &Queue) -> Vec<String> {
-    let retries = queue.settings().reports.then(|| retry_stream(queue.name.as_str()));
-    queue.settings().dead_letter.iter().map(ToString::to_string).chain(retries).collect()
-}
-
 fn invalid(text: impl ToString) -> QueueError {
     QueueError::Invalid(text.to_string())
 }
@@ -167,10 +162,17 @@ impl QueueCalls<'_> {
         {
             self.plan_streams(&mut plan)?;
         }
-        for target in plan.targets.iter().filter(|_| plan.copies_more()) {
-            self.check_target(&plan.after, target).map_err(QueueError::Invalid)?;
-        }
         Ok(plan)
+    }
+
+    /// Checks that the targets of a plan can take its copies. A refusal tells about their settings, so call this only
+    /// for a client that may write to them.
+    ///
+    /// # Errors
+    /// When one cannot.
+    pub fn check_targets(self, plan: &QueuePlan) -> Result<(), QueueError> {
+        let mut targets = plan.targets.iter().filter(|_| plan.copies_more());
+        targets.try_for_each(|target| self.check_target(&plan.after, target)).map_err(QueueError::Invalid)
     }
 
     async fn change_streams(self, queue: &mut Queue, change: &StreamsChange) -> Result<(), QueueError> {
@@ -295,8 +297,11 @@ impl QueueCalls<'_> {
         self.commit(queue).await
     }
 
-    pub(crate) async fn commit(self, queue: Queue) -> Result<Option<Arc<Queue>>, QueueError> {
-        let (name, owner) = (queue.name.clone(), queue.owner.clone());
+    pub(crate) async fn commit(self, mut queue: Queue) -> Result<Option<Arc<Queue>>, QueueError> {
+        // A server of an earlier release would lose the owner, and then have another state than the others.
+        queue.assigned_owner.take_if(|_| !self.checks_owners());
+        let name = queue.name.clone();
+        let creator = queue.creator.clone();
         match self.broker.reach(Command::PutQueue(Box::new(queue))).await {
             Ok(()) => self.find(name.as_str()).await.map(Some),
             Err(NotAgreed::Rejected(Rejection::Stale)) => {
@@ -307,7 +312,7 @@ impl QueueCalls<'_> {
             }
             Err(error) => Err(error.translate(QueueError::Metadata, |rejection| {
                 (*rejection == Rejection::TooManyQueues).then(|| {
-                    self.node.shared_tables.refused(&QUEUE_NAMES, owner.as_ref());
+                    self.node.shared_tables.refused(&QUEUE_NAMES, creator.as_ref());
                     QueueError::Full(format!(
                         "this client has its share of the cluster's queues: {}",
                         QUEUE_NAMES.remedy
@@ -330,7 +335,7 @@ impl QueueCalls<'_> {
 fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueError> {
     let (mut texts, had_reports) = (queue.texts().clone(), queue.settings().reports);
     if request.writes == Writes::New && !request.settings.contains_key("dead-letter") {
-        let own = stream_name(&format!("{}.dead", queue.name));
+        let own = stream_name(&own_dead_letter_stream(queue));
         let own = own.map_err(|error| invalid(format_args!("{error}. Name another stream with `dead-letter`")))?;
         texts.insert("dead-letter".to_owned(), own.to_string());
     }

@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::{Publish, PublishError, PublishReply, Writer};
 use liftbridge_queues::{DeadLetter, Fate, Leaving, Origin, Place};
-use liftbridge_types::{AckPolicy, Message, Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id};
-use tokio::time::{Instant, sleep, timeout};
+use liftbridge_types::{Message, Offset};
+use tokio::time::{Instant, sleep};
 
+use super::targets::CopyError;
 use crate::broker::QueueCalls;
-use crate::publish::Burst;
 use crate::queue_state::{Led, LedQueue, Source, Unreadable, Work};
-use crate::schemas::Intake;
 
 /// The most copies that are on their way together, and their most bytes.
 const COPIES_MAX: usize = 256;
 const COPIES_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How long a copy may take.
-const COPY_PATIENCE: Duration = Duration::from_secs(10);
+/// After this time no further copy joins them. A quota or a check can make each one slow.
+const GATHERING_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Letters that a schema refuses are read and checked again in each pass. So the pause is longer after a long pass.
+const PAUSE_PER_PASS_TIME: u32 = 10;
+const PASS_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a copy has failed.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -29,87 +31,6 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 type Next = Option<(Place, Offset)>;
 
 impl QueueCalls<'_> {
-    /// Checks that a stream can take the copies of a queue. One that does not exist passes.
-    pub(super) fn check_target(self, queue: &Queue, name: &str) -> Result<(), String> {
-        let streams = &self.node.replicas.streams;
-        let mut encrypted =
-            queue.streams.keys().filter(|it| streams.get(it.as_str()).is_some_and(|it| it.settings.encryption));
-        let why = match streams.get(name) {
-            _ if name.starts_with("__") => "its name begins with `__`".to_owned(),
-            _ if queue.streams.contains_key(name) => "the queue reads it".to_owned(),
-            Some(it) if it.settings.compact_enabled => "it is compacted, so one copy could replace another".to_owned(),
-            Some(it) if it.settings.optimistic_concurrency_control => "it has concurrency control".to_owned(),
-            Some(it)
-                if !it.settings.encryption
-                    && let Some(source) = encrypted.next() =>
-            {
-                format!("it is not encrypted, and `{source}` is")
-            }
-            _ => return Ok(()),
-        };
-        Err(format!("`{name}` cannot take the failed messages of the queue: {why}"))
-    }
-
-    /// Hands a copy to its target. See [`Self::publish_copy`].
-    pub(super) async fn copy_to(
-        self,
-        queue: &Queue,
-        target: &str,
-        copy: Message,
-    ) -> impl Future<Output = Result<(), String>> + use<> {
-        let published = match self.check_target(queue, target) {
-            Ok(()) => Ok(self.publish_copy(target, None, copy, false).await),
-            Err(refusal) => Err(refusal),
-        };
-        async { published?.await }
-    }
-
-    /// Hands a copy to its partition, which follows from its id unless it is named. The returned future waits for the
-    /// commit. Other receivers on the subject get nothing: a stream could take in its own dead letters. A copy
-    /// `returns` if it goes to the stream of its original.
-    pub(super) async fn publish_copy(
-        self,
-        stream: &str,
-        partition: Option<PartitionId>,
-        copy: Message,
-        returns: bool,
-    ) -> impl Future<Output = Result<(), String>> + use<> {
-        let header = |name: &[u8]| copy.headers.iter().find(|it| it.name == name).map(|it| it.value.clone());
-        let arrived_on = header(SUBJECT_HEADER).and_then(|text| Subject::new(str::from_utf8(&text).ok()?).ok());
-        let reply_subject = header(REPLY_HEADER).unwrap_or_default();
-        let count = self.node.replicas.streams.get(stream).and_then(|it| u32::try_from(it.partitions.len()).ok());
-        let spread = crc32fast::hash(message_id(copy.header_pairs()).ok().flatten().unwrap_or_default());
-        let partition =
-            partition.or_else(|| PartitionId::new(spread.checked_rem(count?)?)).unwrap_or_default().to_wire();
-        let (reply, outcome) = PublishReply::one();
-        let target = self.broker.publishing().asked_target(stream, partition);
-        match target.and_then(|target| target.admits(Writer::Client, AckPolicy::All).map(|()| target)) {
-            Ok(target) => {
-                let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
-                let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
-                // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
-                let mut intake = Intake::of(self.broker, &target.stream, None).filter(|_| returns);
-                match Intake::check(intake.as_mut(), request, None).await {
-                    Ok(checked) => {
-                        let burst = Burst::of(None, checked, reply);
-                        let _ = timeout(COPY_PATIENCE, burst.hand_over(self.broker, &target.partition, None)).await;
-                    }
-                    Err(refusal) => reply.answer(Err(refusal)),
-                }
-            }
-            Err(refusal) => reply.answer(Err(refusal)),
-        }
-        let (stream, end) = (stream.to_owned(), Instant::now() + COPY_PATIENCE);
-        async move {
-            let outcome =
-                tokio::time::timeout_at(end, outcome).await.map_err(|_| format!("`{stream}` does not answer"))?;
-            outcome
-                .unwrap_or(Err(PublishError::Closed))
-                .map(drop)
-                .map_err(|it| format!("`{stream}` refuses a copy: {it}"))
-        }
-    }
-
     pub(super) async fn copy_dead_letters(self, led: &LedQueue) -> Infallible {
         loop {
             let has_leaving = |it: &Led| it.dispatcher.leaving(None).next();
@@ -117,27 +38,34 @@ impl QueueCalls<'_> {
                 led.change(|it| it.note(Work::DeadLetters, None));
                 continue;
             }
-            let (mut next, mut trouble) = (None, None);
+            let began = Instant::now();
+            let mut next = None;
+            let mut trouble = None;
             while let Some(later) = self.copy_some(led, next, &mut trouble).await {
                 next = Some(later);
             }
             led.change(|it| it.note(Work::DeadLetters, trouble.clone()));
             if trouble.is_some() {
-                sleep(FAILURE_PAUSE).await;
+                sleep((began.elapsed() * PAUSE_PER_PASS_TIME).clamp(FAILURE_PAUSE, PASS_PAUSE_MAX)).await;
             }
         }
     }
 
-    /// Copies the leaving messages from `next` on, as many as go together. One that cannot be read is passed. Returns
-    /// `None` at the end, and when the target refuses.
+    /// Copies the leaving messages from `next` on, as many as go together. One that cannot be read, or that
+    /// does not fit the target's schema, is passed. Returns `None` at the end, and when the target refuses.
     async fn copy_some(self, led: &LedQueue, mut next: Next, trouble: &mut Option<String>) -> Next {
         let (mut copies, mut bytes, mut shelf, mut last) = (Vec::new(), 0, None, None);
+        let end = Instant::now() + GATHERING_TIME_MAX;
         for _ in 0..COPIES_MAX {
+            tokio::task::consume_budget().await;
             let found = led.change(|it| {
                 let leaving = it.dispatcher.leaving(next).next()?;
                 Some((Arc::clone(&it.queue), Arc::clone(it.source(leaving.place)?), leaving))
             });
-            let Some((queue, source, leaving)) = found.filter(|_| bytes < COPIES_BYTES_MAX) else { break };
+            let Some((queue, source, leaving)) = found.filter(|_| bytes < COPIES_BYTES_MAX && Instant::now() < end)
+            else {
+                break;
+            };
             let (place, offset) = (leaving.place, leaving.offsets.start);
             let leaving = Leaving { offsets: offset..offset.next(), ..leaving };
             shelf.take_if(|_| next.is_some_and(|(before, _)| before != place));
@@ -147,11 +75,29 @@ impl QueueCalls<'_> {
                 led.change(|it| it.dispatcher.end_leaving(&leaving, Fate::Dropped));
                 continue;
             };
+            let on_behalf = match self.admit_copy(&queue, source.partition.route().stream.as_str()).await {
+                Ok(on_behalf) => on_behalf,
+                Err(reason) => {
+                    *trouble = Some(reason);
+                    // The owner may still read the other streams of the queue.
+                    next = Some((place, Offset::MAX));
+                    last = next;
+                    continue;
+                }
+            };
             match source.record(offset, &mut shelf).await {
                 Ok(Some(record)) => {
                     let letter = dead_letter(&queue, &source, &leaving, &record);
                     bytes += letter.payload_bytes();
-                    copies.push((leaving, self.copy_to(&queue, target.as_str(), letter).await));
+                    match self.copy_to(&on_behalf, &queue, target.as_str(), letter).await {
+                        Ok(copy) => copies.push((leaving, copy)),
+                        Err(CopyError::Misfit(reason)) => *trouble = Some(reason),
+                        Err(CopyError::Refused(reason)) => {
+                            *trouble = Some(reason);
+                            last = None;
+                            break;
+                        }
+                    }
                 }
                 Ok(None) => led.change(|it| it.dispatcher.end_leaving(&leaving, Fate::Missed)),
                 Err(Unreadable { trouble: why, .. }) => {
@@ -161,12 +107,11 @@ impl QueueCalls<'_> {
             }
         }
         for (leaving, copy) in copies {
-            match copy.await {
+            match copy.committed().await {
                 Ok(()) => led.change(|it| it.dispatcher.end_leaving(&leaving, Fate::Copied)),
-                Err(refusal) => (*trouble, last) = (Some(refusal), None),
+                Err(refusal) => (*trouble, last) = (Some(refusal.to_string()), None),
             }
         }
-        tokio::task::consume_budget().await;
         last
     }
 }

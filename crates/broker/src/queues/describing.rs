@@ -11,7 +11,7 @@ use liftbridge_commitlog::kafka_time;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_queues::{AskProgress, Head, LedProgress, Progress, QueueError, StateId, StoreAction, home_of};
 use liftbridge_types::{LeaderEpoch, PartitionId, StreamId, StreamName};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Queued;
 use crate::broker::QueueCalls;
@@ -73,6 +73,7 @@ impl QueueCalls<'_> {
             members.extend(names.into_iter().filter(|_| !queue.settings().reports));
             troubles.extend(trouble);
         }
+        troubles.extend(self.owner_trouble(&queue).await);
         let gone = queue.streams.keys().filter(|name| self.broker.agreed(name.as_str()).is_none());
         troubles.extend(gone.map(|name| format!("the stream `{name}` does not exist")));
         let partitions = partitions.iter().map(|queued| self.partition(queued, &mut states, &logs)).collect();
@@ -156,7 +157,10 @@ impl QueueCalls<'_> {
         queues.retain(|queue| read.contains(&home_of(queue.id)));
         let partitions = Vec::from_iter(queues.iter().map(|queue| self.partitions_of(queue)));
         let (logs, mut loads) = (self.logs_of(partitions.iter().flatten()).await, Vec::new());
+        let deadline = Instant::now() + SCRAPE_PATIENCE;
         for (queue, partitions) in queues.iter().zip(&partitions) {
+            // An owner may have to be looked up in a store that does not answer.
+            let is_blocked = timeout_at(deadline, self.owner_trouble(queue)).await.ok().map(|it| it.is_some());
             for own in partitions.chunk_by(|one, next| one.stream.id == next.stream.id) {
                 let mut load = QueueLoad::new(queue.name.clone(), own[0].stream.name.clone());
                 for QueuePartition { progress, backlog, open_for, .. } in
@@ -167,7 +171,7 @@ impl QueueCalls<'_> {
                     (load.open_for, load.totals) =
                         (load.open_for.max(open_for), load.totals.plus(progress.head.totals));
                 }
-                loads.push(load);
+                loads.push(QueueLoad { is_blocked, ..load });
             }
         }
         *self.node.queues.measured.lock() = loads.into();

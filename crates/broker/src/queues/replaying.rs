@@ -16,10 +16,11 @@ use liftbridge_queues::{
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
 
 use super::named_streams;
-use crate::PublishError;
+use super::owners::OnBehalf;
+use super::targets::{CopyError, Destination, PendingCopy, Schemas};
+use crate::access_follower::Principal;
 use crate::broker::QueueCalls;
 use crate::requests::{Fetch, FetchGoal, Fetched};
-use crate::schemas::Intake;
 use crate::streams::{LocalPartition, LocalStream};
 
 /// How long a call waits for letters that are on their way from the archive.
@@ -115,16 +116,21 @@ impl QueueCalls<'_> {
         Ok(self.scan(request.request(), StoreAction::Read).await?.found)
     }
 
-    /// Replays dead letters. A call that fails can be repeated.
+    /// Replays dead letters for a client. A call that fails can be repeated.
     ///
     /// # Errors
     /// As for [`Self::dead_letters`], and when a partition has no room for more open messages.
-    pub async fn replay(self, request: Authorized<Replay>) -> Result<DeadLetters, QueueError> {
+    pub async fn replay(
+        self,
+        request: Authorized<Replay>,
+        client: Box<dyn Principal>,
+    ) -> Result<DeadLetters, QueueError> {
+        let on_behalf = OnBehalf(Some(client));
         let Replay { letters: request, publishes } = request.into_request();
         let Scan { mut replays, span, mut waiting, mut found } = self.scan(&request, StoreAction::Load).await?;
         let (queue, letters) = (&*request.queue, std::mem::take(&mut found.letters));
         let gone = if queue.settings().reports {
-            self.retry(queue, &letters).await?
+            self.retry(&on_behalf, queue, &letters).await?
         } else {
             self.reopen(queue, &letters).await?
         };
@@ -137,14 +143,17 @@ impl QueueCalls<'_> {
                 Some(stream) => {
                     let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
                     let copy = revived(&letter.record, &self.copy_id(queue, &letter));
-                    // A letter that no longer fits the stream's schema stays, and must not hold up the others.
-                    if let Some(mut intake) = Intake::rehearsing(self.broker, &stream, None)
-                        && let Err(PublishError::Schema { .. }) = intake.rehearse(&copy).await
-                    {
-                        found.letters.push(letter);
-                        continue;
+                    // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
+                    let destination = Destination { stream: &origin.stream, partition, schemas: Schemas::Checked };
+                    match self.publish_copy(&on_behalf, destination, copy).await {
+                        Ok(copy) => copies.push(copy),
+                        // It stays, and must not hold up the others.
+                        Err(CopyError::Misfit(_)) => {
+                            found.letters.push(letter);
+                            continue;
+                        }
+                        Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
                     }
-                    copies.push(self.publish_copy(&origin.stream, partition, copy, true).await);
                     found.published_count += 1;
                 }
                 None => {
@@ -154,7 +163,7 @@ impl QueueCalls<'_> {
             }
             waiting.remove(&offset);
         }
-        try_join_all(copies).await.map_err(QueueError::Unavailable)?;
+        try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
         replays.note(&span, &waiting);
         let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
         if saved.states.is_empty() {
@@ -194,15 +203,20 @@ impl QueueCalls<'_> {
     }
 
     /// Copies the letters to the retry stream. Returns the offsets of those that are about a wrong report.
-    async fn retry(self, queue: &Queue, letters: &[FoundLetter]) -> Result<BTreeSet<Offset>, QueueError> {
+    async fn retry(
+        self,
+        on_behalf: &OnBehalf,
+        queue: &Queue,
+        letters: &[FoundLetter],
+    ) -> Result<BTreeSet<Offset>, QueueError> {
         let (target, mut copies) = (retry_stream(queue.name.as_str()), Vec::new());
         let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
         for found in right {
             let copy = RetryMark { origin: found.letter.origin.clone(), tries: 1 }
                 .copy_of(&found.record, &self.copy_id(queue, found));
-            copies.push(self.copy_to(queue, &target, copy).await);
+            copies.push(self.copy_to(on_behalf, queue, &target, copy).await.map_err(QueueError::unavailable)?);
         }
-        try_join_all(copies).await.map_err(QueueError::Unavailable)?;
+        try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
         Ok(wrong.iter().map(|found| found.record.offset).collect())
     }
 

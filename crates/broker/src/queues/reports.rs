@@ -2,10 +2,12 @@
 //! on those reports: it lets a report wait, copies the reported message, and acknowledges the report.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
@@ -19,11 +21,12 @@ use liftbridge_types::{Offset, PartitionId};
 use super::copying::FAILURE_PAUSE;
 use super::member::QueueMember;
 use super::named_streams;
+use super::targets::{CopyError, PendingCopy};
 use crate::broker::QueueCalls;
 use crate::queue_state::{LedQueue, Work, isolation_of};
 use crate::requests::{Fetch, FetchGoal};
 
-/// So many reports are taken together, and so many of them are handled at once.
+/// So many reports are taken together, and so many of their copies wait for their commits at once.
 const WANT: Want = Want { count: 256, bytes: 1024 * 1024, takes_whole_batches: false };
 const AT_ONCE: usize = 32;
 /// A new leader may not know yet that a message is committed. After this time, a report about it is wrong.
@@ -41,10 +44,27 @@ enum Unhandled {
     Wrong(String),
 }
 
-/// What a report that is done has come to.
-enum Handled {
-    Retried,
-    Dead(Reason),
+impl From<CopyError> for Unhandled {
+    fn from(error: CopyError) -> Self {
+        Self::Fails(error.to_string())
+    }
+}
+
+/// A report that is done once its copy is committed.
+struct Handled {
+    /// `None` if the message is dropped.
+    copy: Option<PendingCopy>,
+    /// Why the message has failed for good. `None` if it is retried.
+    death: Option<Reason>,
+}
+
+impl Handled {
+    async fn committed(self) -> Result<Option<Reason>, Unhandled> {
+        if let Some(copy) = self.copy {
+            copy.committed().await?;
+        }
+        Ok(self.death)
+    }
 }
 
 impl QueueCalls<'_> {
@@ -55,31 +75,51 @@ impl QueueCalls<'_> {
         let member = QueueMember::new(Arc::clone(led), "the server".to_owned(), Interest::StreamsAt(u64::MAX), true);
         // This member ends only with the task.
         while let Ok(handouts) = member.take(WANT, FAILURE_PAUSE * 2).await {
-            let queue = member.queue();
-            let reports = handouts.iter().flat_map(|it| it.batch.records().flatten().map(move |record| (it, record)));
-            let handling =
-                Vec::from_iter(reports.map(|(handout, record)| self.settle_report(led, &queue, handout, record)));
-            let troubles: Vec<_> = stream::iter(handling).buffered(AT_ONCE).collect().await;
+            let mut troubles = Vec::new();
+            let mut settling = FuturesOrdered::new();
+            for handout in &handouts {
+                for report in handout.batch.records().flatten() {
+                    // One at a time, so that each copy waits for the quota that the one before it has used.
+                    let queue = member.queue();
+                    let mut handling = pin!(self.handle(&queue, &report));
+                    let handled = loop {
+                        tokio::select! {
+                            biased;
+                            Some(trouble) = settling.next() => troubles.push(trouble),
+                            handled = &mut handling, if settling.len() < AT_ONCE => break handled,
+                        }
+                    };
+                    settling.push_back(Self::settle_report(led, handout, report.offset, handled));
+                    tokio::task::consume_budget().await;
+                }
+            }
+            troubles.extend(settling.collect::<Vec<_>>().await);
             led.change(|it| it.note(Work::Reports, troubles.into_iter().flatten().next()));
         }
         std::future::pending().await
     }
 
     /// Returns a trouble for operators.
-    async fn settle_report(self, led: &LedQueue, queue: &Queue, handout: &Handout, report: Record) -> Option<String> {
+    async fn settle_report(
+        led: &LedQueue,
+        handout: &Handout,
+        offset: Offset,
+        handled: Result<Handled, Unhandled>,
+    ) -> Option<String> {
         let later = |delay| Verdict::Retry { error: String::new(), delay: Some(delay) };
-        let handled = self.handle(queue, &report).await;
+        let handled = async { handled?.committed().await }.await;
         let verdict = match &handled {
             Ok(_) => Verdict::Ack,
             Err(Unhandled::Waits(delay)) => later(*delay),
             Err(Unhandled::Fails(_)) => later(FAILURE_PAUSE),
             Err(Unhandled::Wrong(error)) => Verdict::Reject { error: error.clone(), reason: Reason::Report },
         };
-        let (place, offsets) = (handout.place, report.offset..report.offset.next());
+        let place = handout.place;
+        let offsets = offset..offset.next();
         led.change(|it| {
             let counts =
                 it.dispatcher.settle(&Settlement { place, offsets, serial: handout.serial, verdict }).over.is_empty();
-            if let Some(Handled::Dead(reason)) = handled.as_ref().ok().filter(|_| counts) {
+            if let Some(Some(reason)) = handled.as_ref().ok().filter(|_| counts) {
                 it.dispatcher.count_death(place, *reason);
             }
         });
@@ -89,6 +129,11 @@ impl QueueCalls<'_> {
     async fn handle(self, queue: &Queue, record: &Record) -> Result<Handled, Unhandled> {
         let (report, settings) = (Report::parse(&record.value).map_err(Unhandled::Wrong)?, queue.settings());
         let (retries, age) = (retry_stream(queue.name.as_str()), self.node.replicas.clock.now().since(record.time));
+        if !named_streams(queue).any(|stream| stream == report.stream) && report.stream != retries {
+            let shown = report.stream[..report.stream.floor_char_boundary(200)].escape_debug();
+            return Err(Unhandled::Wrong(format!("`{shown}` is no stream of the queue")));
+        }
+        let on_behalf = self.admit_copy(queue, &report.stream).await.map_err(Unhandled::Fails)?;
         let (reported, message) = self.reported(queue, &report, age).await?;
         // Two reports about one message give one copy. After a loss, another message may have the same offset.
         let Origin { stream_id, partition, offset, time, .. } = &reported;
@@ -102,38 +147,19 @@ impl QueueCalls<'_> {
                 return Err(Unhandled::Waits(delay - age));
             }
             let copy = RetryMark { origin, tries: tries + 1 }.copy_of(&message, &id);
-            return self
-                .copy_to(queue, &retries, copy)
-                .await
-                .await
-                .map(|()| Handled::Retried)
-                .map_err(Unhandled::Fails);
+            return Ok(Handled { copy: Some(self.copy_to(&on_behalf, queue, &retries, copy).await?), death: None });
         }
         let reason = if report.is_final { Reason::Rejected } else { Reason::Tries };
-        if let Some(target) = &settings.dead_letter {
-            let letter = DeadLetter {
-                queue: queue.name.to_string(),
-                origin,
-                tries,
-                reason,
-                error: report.error,
-                has_body: true,
-            };
-            self.copy_to(queue, target.as_str(), letter.copy_of(&message, &id))
-                .await
-                .await
-                .map_err(Unhandled::Fails)?;
-        }
-        Ok(Handled::Dead(reason))
+        let Some(target) = &settings.dead_letter else { return Ok(Handled { copy: None, death: Some(reason) }) };
+        let letter =
+            DeadLetter { queue: queue.name.to_string(), origin, tries, reason, error: report.error, has_body: true };
+        let copy = self.copy_to(&on_behalf, queue, target.as_str(), letter.copy_of(&message, &id)).await?;
+        Ok(Handled { copy: Some(copy), death: Some(reason) })
     }
 
     /// The message that a report of this age names, and its place.
     async fn reported(self, queue: &Queue, report: &Report, age: Duration) -> Result<(Origin, Record), Unhandled> {
         let Report { stream: name, partition, offset, .. } = report;
-        if !named_streams(queue).any(|stream| stream == name) && *name != retry_stream(queue.name.as_str()) {
-            let shown = name[..name.floor_char_boundary(200)].escape_debug();
-            return Err(Unhandled::Wrong(format!("`{shown}` is no stream of the queue")));
-        }
         let missing =
             || Unhandled::Wrong(format!("`{name}` has no message at offset {offset} of partition {partition}"));
         let stream = self.node.replicas.streams.get(name).ok_or_else(missing)?;
@@ -143,7 +169,7 @@ impl QueueCalls<'_> {
             (StartPosition::Offset(i64::try_from(*offset).map_err(|_| missing())?), Offset::new(*offset));
         let (stream_id, isolation) = (stream.id, isolation_of(queue));
         let fetch =
-            Fetch { stream: stream.name.clone(), stream_id, partition, start, isolation, goal: FetchGoal::Records };
+            Fetch { stream: stream.name.clone(), stream_id, partition, start, isolation, goal: FetchGoal::Few(1) };
         let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
         let fetched = fetched.map_err(|error| Unhandled::Fails(format!("`{name}` cannot be read: {error}")))?;
         match fetched.records.into_iter().find(|record| record.offset == offset) {

@@ -59,7 +59,7 @@ impl QueueCalls<'_> {
         self,
         StoreCall { queue, action, states }: StoreCall,
     ) -> Result<StoreAnswer, QueueError> {
-        let owner = self.known_elsewhere(queue, queue).await?.owner.clone();
+        let owner = self.known_elsewhere(queue, queue).await?.creator.clone();
         let is_full = self.node.queues.memory.room(owner.as_ref()) < ROOM_MIN;
         let answer = |store: &mut Store| {
             let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };

@@ -2,18 +2,15 @@
 //!
 //! A partition gets only what is [`Checked`], so no door can miss the check. It comes before any other receiver.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Content;
-use liftbridge_partition::{Publish, PublishError, RefusedMessage, spawn_blocking};
+use liftbridge_partition::{Publish, PublishError, RefusedMessage};
 use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
-use liftbridge_types::{Message, SchemaName};
-use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::block_in_place;
+use liftbridge_types::Message;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
@@ -101,7 +98,8 @@ pub struct Intake {
 impl SchemaCalls<'_> {
     /// Lets a door find bad messages before it publishes any. `None` if the stream has no checks.
     pub fn rehearsal(self, stream: &StreamOutline, client: &Owner) -> Option<Intake> {
-        Intake::rehearsing(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))
+        let intake = Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))?;
+        Some(Intake { is_rehearsal: true, ..intake })
     }
 }
 
@@ -111,11 +109,6 @@ impl Intake {
     pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
         Some(Self::with(rules, Lookups::new(broker, client, rules.only_counts), Judge::hurried))
-    }
-
-    /// The same for messages that are checked again when they are published.
-    pub(crate) fn rehearsing(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
-        Self::of(broker, stream, client).map(|intake| Self { is_rehearsal: true, ..intake })
     }
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {

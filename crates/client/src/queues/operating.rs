@@ -63,6 +63,8 @@ pub struct QueueDefinition {
     pub streams: Vec<String>,
     /// Its settings.
     pub settings: QueueSettings,
+    /// The user with whose rights and quotas the servers copy its failed messages. `None` if they need no right.
+    pub owner: Option<String>,
 }
 
 /// A queue, and how far it has come.
@@ -263,6 +265,18 @@ impl Client {
         Ok(self.router().call_any(v1::QueueRequest { queue: name.to_owned() }, call).await.map(drop)?)
     }
 
+    /// Gives a queue another [owner](QueueDefinition::owner): a user with a password, or `cert:NAME`, `oidc:NAME` or
+    /// `link:NAME`.
+    ///
+    /// # Errors
+    /// When the caller lacks `ManageAccess`, or the new owner lacks a right for the copies of the queue.
+    pub async fn give_queue(&self, name: &str, owner: &str) -> Result<QueueDefinition, QueueError> {
+        let request = v1::GiveQueueRequest { queue: name.to_owned(), owner: owner.to_owned() };
+        let call = |mut it: QueuesClient, request| async move { it.give_queue(request).await };
+        let (response, _) = self.router().call_any(request, call).await?;
+        Ok(definition(response))
+    }
+
     /// The queues that the caller may describe, by name. Kafka's share groups are among them.
     ///
     /// # Errors
@@ -314,11 +328,11 @@ impl Client {
     }
 }
 
-fn definition(v1::QueueDefinition { name, streams, settings: texts }: v1::QueueDefinition) -> QueueDefinition {
+fn definition(v1::QueueDefinition { name, streams, settings: texts, owner }: v1::QueueDefinition) -> QueueDefinition {
     let mut settings = QueueSettings::default();
     // A later release may have further settings.
     texts.iter().for_each(|(name, text)| drop(settings.set(name, text)));
-    QueueDefinition { name, streams, settings }
+    QueueDefinition { name, streams, settings, owner }
 }
 
 fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: v1::DescribedQueue) -> QueueInfo {

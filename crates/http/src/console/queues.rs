@@ -77,9 +77,11 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         })
     });
     let queue = &described.queue;
+    let owner = queue.owner().map(|owner| ("owner", owner.name().to_owned()));
+    let settings = owner.into_iter().chain(queue.settings().texts());
     Ok(json!({
         "summary": summary(&described),
-        "settings": queue.settings().texts().into_iter().map(|(name, text)| [name.to_owned(), text]).collect::<Value>(),
+        "settings": settings.map(|(name, text)| [name.to_owned(), text]).collect::<Value>(),
         "members": Vec::from_iter(described.members.iter().take(ROWS_MAX)),
         "has_letters": queue.settings().dead_letter.is_some(),
         "may_replay": call.caller.may_use_queue(queue),

@@ -58,7 +58,9 @@ impl Links {
         for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
             let moved = |(id, offset)| Some((id, empty_ends.get(&id).filter(|empty| empty.contains(&offset))?.end));
             group.offsets = group.offsets.into_iter().filter_map(moved).collect();
-            self.here().store_positions(&stream.agreed, &group, PositionCopy { replaces_own: false }).await?;
+            let stored =
+                self.here().store_for_kafka(&stream.agreed, &group, PositionCopy { replaces_own: false }).await;
+            stored.map_err(LinkError::unavailable)?;
         }
         Ok(())
     }

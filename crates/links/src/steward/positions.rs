@@ -157,7 +157,7 @@ impl Steward {
             if is_queue && (!takes_queues || offsets.len() < theirs.offsets.len()) {
                 copied.is_settled = false;
             } else if let Some(changed) = changed(Positions { offsets, ..theirs.clone() }, own) {
-                links.here().store_positions(&stream.agreed, &changed, terms).await?;
+                links.here().store_positions(&self.link.name, &stream.agreed, &changed, terms).await?;
                 copied.queues_at = if is_queue { Some(Instant::now()) } else { copied.queues_at };
             }
         }

@@ -12,7 +12,7 @@ impl ClusterState {
             return Err(Rejection::Stale);
         }
         let growth = queue.places().saturating_sub(present.map_or(0, |present| present.places()));
-        if growth > 0 && !self.queues.share(queue.owner.as_ref()).allows(growth) {
+        if growth > 0 && !self.queues.share(queue.creator.as_ref()).allows(growth) {
             return Err(Rejection::TooManyQueues);
         }
         (queue.id, queue.version) = (present.map_or(index.get(), |present| present.id), index.get());

@@ -3,13 +3,39 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use liftbridge_auth::{Owner, Share};
+use liftbridge_auth::{Identity, Owner, Share};
 use liftbridge_types::{GroupId, InvalidQueueSetting, Offset, PartitionId, QueueSettings, StreamId, StreamName};
 
 use crate::command::QUEUES_MAX;
 
 /// So many first offsets take about as much memory as a queue without any.
 const STARTS_PER_PLACE: usize = 1000;
+
+/// The same for the groups of its owner.
+const GROUPS_PER_PLACE: usize = 32;
+
+/// The user with whose rights and quotas the servers copy the failed messages of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QueueOwner {
+    /// A client, as it has logged in.
+    Client(Identity),
+    /// A name without its source: that of a link, or of a user who has made the queue below feature level 16.
+    Name(Arc<str>),
+}
+
+impl QueueOwner {
+    /// The owner of the queues that a link copies.
+    pub fn of_link(link: &str) -> Self {
+        Self::Name(format!("{}{link}", Identity::LINK_PREFIX).into())
+    }
+
+    /// Its name in rules and quotas.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Client(Identity { name, .. }) | Self::Name(name) => name,
+        }
+    }
+}
 
 /// One queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +47,9 @@ pub struct Queue {
     /// Its name. It shares its rules with a consumer group of that name.
     pub name: GroupId,
     /// Whose share of the queues and of their memory it uses.
-    pub owner: Option<Owner>,
+    pub creator: Option<Owner>,
+    /// See [`Self::owner`].
+    pub assigned_owner: Option<QueueOwner>,
     /// Its streams by name. They need not exist.
     pub streams: BTreeMap<StreamName, QueuedStream>,
     /// Whether Kafka's clients have used it as a share group. Then no other kind of Kafka's groups gets its name.
@@ -53,10 +81,27 @@ impl QueuedStream {
 
 impl Queue {
     /// A queue without streams, with our defaults or with those of Kafka's share groups.
-    pub fn new(name: GroupId, owner: Option<Owner>, has_kafka_defaults: bool) -> Self {
+    pub fn new(name: GroupId, creator: Option<Owner>, has_kafka_defaults: bool) -> Self {
         let (streams, texts) = Default::default();
         let settings = defaults(has_kafka_defaults);
-        Self { id: 0, version: 0, name, owner, streams, is_share_group: false, has_kafka_defaults, texts, settings }
+        Self {
+            id: 0,
+            version: 0,
+            name,
+            creator,
+            assigned_owner: None,
+            streams,
+            is_share_group: false,
+            has_kafka_defaults,
+            texts,
+            settings,
+        }
+    }
+
+    /// The assigned owner, or else the user who has created it. The copies of a queue without an owner need no right.
+    pub fn owner(&self) -> Option<QueueOwner> {
+        let creator = || Some(QueueOwner::Name(self.creator.as_ref()?.user_name()?.into()));
+        self.assigned_owner.clone().or_else(creator)
     }
 
     /// Replaces all that was set. A name with a dot is a group config of Kafka that only Kafka's listener reads.
@@ -87,7 +132,10 @@ impl Queue {
 
     /// How many of the cluster's [`QUEUES_MAX`] places it takes.
     pub(crate) fn places(&self) -> u64 {
-        1 + (self.streams.values().map(|stream| stream.starts.len()).sum::<usize>() / STARTS_PER_PLACE) as u64
+        let start_count: usize = self.streams.values().map(|stream| stream.starts.len()).sum();
+        let group_count =
+            if let Some(QueueOwner::Client(client)) = &self.assigned_owner { client.groups.len() } else { 0 };
+        (1 + start_count / STARTS_PER_PLACE + group_count / GROUPS_PER_PLACE) as u64
     }
 }
 
@@ -134,7 +182,7 @@ impl Queues {
 
     pub(crate) fn insert(&mut self, queue: Queue) {
         self.remove(queue.id);
-        *self.places.entry(queue.owner.clone()).or_default() += queue.places();
+        *self.places.entry(queue.creator.clone()).or_default() += queue.places();
         let queue = Arc::new(queue);
         self.by_id.insert(queue.id, Arc::clone(&queue));
         self.by_name.insert(queue.name.clone(), queue);
@@ -143,9 +191,9 @@ impl Queues {
     pub(crate) fn remove(&mut self, id: u64) {
         let Some(removed) = self.by_id.remove(&id) else { return };
         self.by_name.remove(&removed.name);
-        match self.places.get_mut(&removed.owner) {
+        match self.places.get_mut(&removed.creator) {
             Some(places) if *places > removed.places() => *places -= removed.places(),
-            _ => drop(self.places.remove(&removed.owner)),
+            _ => drop(self.places.remove(&removed.creator)),
         }
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance, ShownSetting,
-    UpgradeState,
+    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance,
+    ShownSetting, UpgradeState,
 };
-use liftbridge_gate::Need;
+use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::operations_server::Operations;
 use liftbridge_types::ProducerName;
@@ -18,6 +18,8 @@ use super::service::unary;
 use super::{ApiService, status};
 
 const DIAGNOSE: Need<'static> = Need::on_cluster(Action::Diagnose);
+/// The most queues that the status of an upgrade names.
+const BLOCKED_QUEUES_MAX: usize = 1000;
 /// The most bytes of the metrics page in an answer.
 const METRICS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -83,7 +85,10 @@ impl ApiService {
         call: Call<v1::DescribeServersRequest>,
     ) -> Result<v1::DescribeServersResponse, Status> {
         let admitted = ask(&call.caller, Need::on_cluster(Action::ClusterStatus))?;
-        Ok(described(self.broker.admin().describe_servers(&admitted).await))
+        let servers = self.broker.admin().describe_servers(&admitted).await;
+        let blocked =
+            if call.request.get_ref().with_queues { self.broker.queues().blocked().await } else { Vec::new() };
+        Ok(described(servers, &blocked, &call.caller))
     }
 
     async fn on_finalize_upgrade(
@@ -91,7 +96,8 @@ impl ApiService {
         call: Call<v1::FinalizeUpgradeRequest>,
     ) -> Result<v1::DescribeServersResponse, Status> {
         let changed = call.caller.change(FinalizeUpgrade, |it| self.broker.admin().finalize_upgrade(it)).await;
-        changed.map_err(status::refused)?.map(described).map_err(|error| status::of(&error))
+        let servers = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
+        Ok(described(servers, &self.broker.queues().blocked().await, &call.caller))
     }
 
     async fn on_set_maintenance(
@@ -169,7 +175,7 @@ impl ApiService {
     }
 }
 
-fn described(described: DescribedServers) -> v1::DescribeServersResponse {
+fn described(described: DescribedServers, blocked: &[BlockedQueue], caller: &Caller) -> v1::DescribeServersResponse {
     let state = match described.state() {
         UpgradeState::Finalized => v1::UpgradeState::Finalized,
         UpgradeState::Mixed => v1::UpgradeState::Mixed,
@@ -186,8 +192,13 @@ fn described(described: DescribedServers) -> v1::DescribeServersResponse {
         leads: server.led_count,
         hands_over: server.moving_count.try_into().unwrap_or(u32::MAX),
     };
+    let shown =
+        blocked.iter().filter(|it| caller.may(Need::on(Action::DescribeConsumerGroups, it.queue.name.as_str())));
+    let shown = shown.map(|it| v1::BlockedQueue { queue: it.queue.name.to_string(), reason: it.reason.clone() });
     v1::DescribeServersResponse {
         state: state.into(),
+        blocked_queue_count: blocked.len().try_into().unwrap_or(u32::MAX),
+        blocked_queues: shown.take(BLOCKED_QUEUES_MAX).collect(),
         feature_level: described.feature_level,
         feature_level_newest: described.newest_level(),
         servers: described.servers.into_iter().map(server).collect(),

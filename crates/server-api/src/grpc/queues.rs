@@ -31,6 +31,7 @@ calls! {
     "Take" take on_take(TakeRequest) -> TakeResponse;
     "Settle" settle on_settle(SettleRequest) -> SettleResponse;
     "PutQueue" put_queue on_put_queue(PutQueueRequest) -> QueueDefinition;
+    "GiveQueue" give_queue on_give_queue(GiveQueueRequest) -> QueueDefinition;
     "RemoveQueue" remove_queue on_remove_queue(QueueRequest) -> RemoveQueueResponse;
     "ListQueues" list_queues on_list_queues(ListQueuesRequest) -> ListQueuesResponse;
     "DescribeQueue" describe_queue on_describe_queue(QueueRequest) -> DescribedQueue;
@@ -82,6 +83,11 @@ impl ApiService {
             streams: if streams.is_empty() { StreamsChange::Add(streams) } else { StreamsChange::Replace(streams) },
         };
         Ok(convert::definition(&*caller.put_queue(&self.broker, &request, false).await.map_err(refused)?))
+    }
+
+    async fn on_give_queue(&self, call: Call<v1::GiveQueueRequest>) -> Result<v1::QueueDefinition, Status> {
+        let (caller, v1::GiveQueueRequest { queue, owner }) = call.into_parts();
+        Ok(convert::definition(&*caller.give_queue(&self.broker, &queue, &owner).await.map_err(refused)?))
     }
 
     async fn on_remove_queue(&self, call: Call<v1::QueueRequest>) -> Result<v1::RemoveQueueResponse, Status> {

@@ -37,6 +37,7 @@ impl Guard {
         let gate = Gate::new(GateConfig {
             is_required: access.is_required,
             superusers: access.superusers,
+            accepts_certificates: config.tls.as_ref().is_some_and(|files| files.client_authorities.is_some()),
             certificate_fields: access.certificate_fields,
             store_order: access.store_order,
             stores: users.clone(),

@@ -7,11 +7,11 @@ use serde::Serialize;
 use super::server_version::ServerVersion;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
-use crate::output::{Output, table};
+use crate::output::{Output, printable, table};
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum UpgradeCommand {
-    /// Show the release of each server, and whether the upgrade can be finalized.
+    /// Show the release of each server, and whether the upgrade can be finalized. List the queues that it stops.
     ///
     /// Exit codes:
     ///   0 the upgrade is final
@@ -29,6 +29,14 @@ struct UpgradeView {
     feature_level: u32,
     feature_level_newest: u32,
     servers: Vec<ServerRow>,
+    blocked_queue_count: u32,
+    blocked_queues: Vec<QueueRow>,
+}
+
+#[derive(Debug, Serialize)]
+struct QueueRow {
+    queue: String,
+    reason: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,7 +51,7 @@ struct ServerRow {
 
 pub(super) async fn run(command: UpgradeCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let described = match command {
-        UpgradeCommand::Status => client.describe_servers().await?,
+        UpgradeCommand::Status => client.describe_upgrade().await?,
         UpgradeCommand::Finalize(confirmation) => {
             confirmation.confirm("give up the way back to the release before")?;
             client.finalize_upgrade().await?
@@ -58,7 +66,8 @@ pub(super) async fn run(command: UpgradeCommand, client: &Client, output: &mut O
 }
 
 impl UpgradeView {
-    fn of(DescribedServers { state, feature_level, feature_level_newest, servers, .. }: DescribedServers) -> Self {
+    fn of(described: DescribedServers) -> Self {
+        let DescribedServers { state, feature_level, feature_level_newest, servers, .. } = described;
         let state = match state {
             UpgradeState::Finalized => "finalized",
             UpgradeState::Mixed => "under way",
@@ -71,7 +80,15 @@ impl UpgradeView {
             feature_level_max: server.feature_level_max,
             silence: server.silence,
         };
-        Self { state, feature_level, feature_level_newest, servers: servers.into_iter().map(row).collect() }
+        let queues = described.blocked_queues.into_iter().map(|it| QueueRow { queue: it.queue, reason: it.reason });
+        Self {
+            state,
+            feature_level,
+            feature_level_newest,
+            servers: servers.into_iter().map(row).collect(),
+            blocked_queue_count: described.blocked_queue_count,
+            blocked_queues: queues.collect(),
+        }
     }
 
     fn text(&self) -> String {
@@ -88,6 +105,21 @@ impl UpgradeView {
             vec![row.id.clone(), release, row.feature_level_max.to_string(), answers.to_owned()]
         };
         let servers = table(&["SERVER", "RELEASE", "NEWEST LEVEL", "ANSWERS"], self.servers.iter().map(cells));
-        format!("state  {state}\nlevel  {level}{later}\n\n{servers}")
+        format!("state  {state}\nlevel  {level}{later}\n\n{servers}{}", self.queues_text())
+    }
+
+    fn queues_text(&self) -> String {
+        let count = self.blocked_queue_count as usize;
+        if count == 0 {
+            return String::new();
+        }
+        let mut text = "\n\nFrom feature level 16 on, the retries and dead letters of these queues wait:".to_owned();
+        for QueueRow { queue, reason } in &self.blocked_queues {
+            text += &format!("\n  {}: {}", printable(queue), printable(reason));
+        }
+        if let hidden @ 1.. = count.saturating_sub(self.blocked_queues.len()) {
+            text += &format!("\n  {hidden} that are not shown: the list has the first 1,000 that you may describe");
+        }
+        text
     }
 }

@@ -32,6 +32,7 @@ pub(super) struct DefinitionView {
     queue: String,
     streams: Vec<String>,
     settings: BTreeMap<&'static str, String>,
+    owner: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -66,8 +67,13 @@ fn line(topic: &str, text: &str) -> String {
 }
 
 impl DefinitionView {
-    pub(super) fn of(QueueDefinition { name, streams, settings, .. }: &QueueDefinition) -> Self {
-        Self { queue: name.clone(), streams: streams.clone(), settings: settings.texts().into_iter().collect() }
+    pub(super) fn of(QueueDefinition { name, streams, settings, owner, .. }: &QueueDefinition) -> Self {
+        Self {
+            queue: name.clone(),
+            streams: streams.clone(),
+            settings: settings.texts().into_iter().collect(),
+            owner: owner.clone(),
+        }
     }
 
     pub(super) fn text(&self) -> String {
@@ -76,13 +82,14 @@ impl DefinitionView {
             ("reports", _) => String::new(),
             _ => line(name, text),
         });
-        std::iter::once(line("streams", &self.streams.join(", "))).chain(settings).collect()
+        let owner = self.owner.as_deref().map(|owner| line("owner", owner));
+        std::iter::once(line("streams", &self.streams.join(", "))).chain(owner).chain(settings).collect()
     }
 }
 
 pub(super) fn list(queues: &[QueueDefinition], output: &mut Output) -> Result<(), Failure> {
     let views = Vec::from_iter(queues.iter().map(DefinitionView::of));
-    let row = |DefinitionView { queue, streams, settings }: &DefinitionView| {
+    let row = |DefinitionView { queue, streams, settings, .. }: &DefinitionView| {
         let streams = if streams.is_empty() { "-".to_owned() } else { streams.join(",") };
         let shown =
             ["lock", "tries", "retry", "dead-letter"].map(|name| settings.get(name).cloned().unwrap_or_default());

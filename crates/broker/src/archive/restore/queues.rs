@@ -96,7 +96,7 @@ impl QueueCalls<'_> {
             return Err(QueueError::Invalid("its reports name the streams by their old names".to_owned()));
         }
         let present = self.known(old.name.as_str());
-        let new = || Queue::new(old.name.clone(), old.owner.clone(), old.has_kafka_defaults());
+        let new = || Queue::new(old.name.clone(), old.creator.clone(), old.has_kafka_defaults());
         let mut queue = present.as_deref().cloned().unwrap_or_else(new);
         for (name, queued) in &old.streams {
             let (name, restored) = (renamed(name).unwrap_or_else(|| name.clone()), streams.get(name.as_str()));
@@ -121,6 +121,8 @@ impl QueueCalls<'_> {
             );
             queue.set_texts(texts)?;
             queue.is_share_group = old.is_share_group;
+            queue.assigned_owner.clone_from(&old.assigned_owner);
+
             let missing = targets_of(&queue).into_iter().filter(|target| self.broker.agreed(target).is_none());
             notes.extend(missing.map(|it| {
                 format!(

@@ -77,6 +77,7 @@ pub(super) fn taken(TakenMessage { ticket, tries, route, record }: TakenMessage)
 pub(super) fn definition(queue: &Queue) -> v1::QueueDefinition {
     v1::QueueDefinition {
         name: queue.name.to_string(),
+        owner: queue.owner().map(|owner| owner.name().to_owned()),
         streams: named_streams(queue).map(str::to_owned).collect(),
         settings: queue.settings().texts().into_iter().map(|(name, text)| (name.to_owned(), text)).collect(),
     }

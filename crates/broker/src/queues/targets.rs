@@ -1,0 +1,155 @@
+//! The streams to which a queue copies messages, and the way of a copy into one. It passes what a publish passes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::Action;
+use liftbridge_metadata_raft::Queue;
+use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply, Writer};
+use liftbridge_queues::retry_stream;
+use liftbridge_types::{AckPolicy, Message, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id};
+use thiserror::Error;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::owners::OnBehalf;
+use crate::broker::QueueCalls;
+use crate::publish::Burst;
+use crate::schemas::Intake;
+
+/// How long a copy may take.
+const COPY_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The streams to which a queue copies messages: that of the dead letters, and then that of the retries.
+pub fn targets_of(queue: &Queue) -> Vec<String> {
+    let retries = queue.settings().reports.then(|| retry_stream(queue.name.as_str()));
+    queue.settings().dead_letter.iter().map(ToString::to_string).chain(retries).collect()
+}
+
+/// The dead letter stream that a new queue gets.
+pub(super) fn own_dead_letter_stream(queue: &Queue) -> String {
+    format!("{}.dead", queue.name)
+}
+
+/// Where a copy goes.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    pub(super) stream: &'a str,
+    /// `None` = it follows from the id of the copy.
+    pub(super) partition: Option<PartitionId>,
+    pub(super) schemas: Schemas,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Schemas {
+    Checked,
+    Ignored,
+}
+
+/// Why a copy is not stored.
+#[derive(Debug, Error)]
+pub(super) enum CopyError {
+    /// It does not fit the schema of its stream. Other copies may.
+    #[error("{0}")]
+    Misfit(String),
+    /// The stream takes no copy now.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl CopyError {
+    fn of(stream: &str, error: &PublishError) -> Self {
+        let text = format!("`{stream}` refuses a copy: {error}");
+        if matches!(error, PublishError::Schema { .. }) { Self::Misfit(text) } else { Self::Refused(text) }
+    }
+}
+
+/// A copy that its partition has got.
+#[must_use]
+pub(super) struct PendingCopy {
+    stream: String,
+    outcome: oneshot::Receiver<PublishOutcome>,
+    deadline: Instant,
+}
+
+impl PendingCopy {
+    pub(super) async fn committed(self) -> Result<(), CopyError> {
+        let Self { stream, outcome, deadline } = self;
+        let silent = |_| CopyError::Refused(format!("`{stream}` does not answer"));
+        let outcome = timeout_at(deadline, outcome).await.map_err(silent)?.unwrap_or(Err(PublishError::Closed));
+        outcome.map(drop).map_err(|error| CopyError::of(&stream, &error))
+    }
+}
+
+impl QueueCalls<'_> {
+    /// Checks that a stream can take the copies of a queue. One that does not exist passes.
+    pub(super) fn check_target(self, queue: &Queue, name: &str) -> Result<(), String> {
+        let streams = &self.node.replicas.streams;
+        let mut encrypted =
+            queue.streams.keys().filter(|it| streams.get(it.as_str()).is_some_and(|it| it.settings.encryption));
+        let why = match streams.get(name) {
+            _ if name.starts_with("__") => "its name begins with `__`".to_owned(),
+            _ if queue.streams.contains_key(name) => "the queue reads it".to_owned(),
+            Some(it) if it.settings.compact_enabled => "it is compacted, so one copy could replace another".to_owned(),
+            Some(it) if it.settings.optimistic_concurrency_control => "it has concurrency control".to_owned(),
+            Some(it)
+                if !it.settings.encryption
+                    && let Some(source) = encrypted.next() =>
+            {
+                format!("it is not encrypted, and `{source}` is")
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("`{name}` cannot take the failed messages of the queue: {why}"))
+    }
+
+    /// Hands a dead letter or a retry to a target of its queue.
+    pub(super) async fn copy_to(
+        self,
+        on_behalf: &OnBehalf,
+        queue: &Queue,
+        stream: &str,
+        copy: Message,
+    ) -> Result<PendingCopy, CopyError> {
+        // The right comes first, because the other refusals tell about the stream.
+        on_behalf.check(Action::Publish, stream).map_err(CopyError::Refused)?;
+        self.check_target(queue, stream).map_err(CopyError::Refused)?;
+        // A message often fails because it is malformed, and there must be a place for it.
+        let schemas = if stream == own_dead_letter_stream(queue) { Schemas::Ignored } else { Schemas::Checked };
+        self.publish_copy(on_behalf, Destination { stream, partition: None, schemas }, copy).await
+    }
+
+    /// Hands a copy to its partition. The caller has checked the right. Other receivers on the subject get nothing: a
+    /// stream could take in its own dead letters.
+    pub(super) async fn publish_copy(
+        self,
+        OnBehalf(user): &OnBehalf,
+        Destination { stream, partition, schemas }: Destination<'_>,
+        copy: Message,
+    ) -> Result<PendingCopy, CopyError> {
+        let header = |name: &[u8]| copy.headers.iter().find(|it| it.name == name).map(|it| it.value.clone());
+        let arrived_on = header(SUBJECT_HEADER).and_then(|text| Subject::new(str::from_utf8(&text).ok()?).ok());
+        let reply_subject = header(REPLY_HEADER).unwrap_or_default();
+        let count = self.node.replicas.streams.get(stream).and_then(|it| u32::try_from(it.partitions.len()).ok());
+        let spread = crc32fast::hash(message_id(copy.header_pairs()).ok().flatten().unwrap_or_default());
+        let partition =
+            partition.or_else(|| PartitionId::new(spread.checked_rem(count?)?)).unwrap_or_default().to_wire();
+        let refused = |error| CopyError::of(stream, &error);
+        let target = self.broker.publishing().asked_target(stream, partition).map_err(refused)?;
+        target.admits(Writer::Client, AckPolicy::All).map_err(refused)?;
+        let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
+        let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
+        let owner = user.as_ref().map(|user| user.owner());
+        let mut intake = Intake::of(self.broker, &target.stream, owner).filter(|_| schemas == Schemas::Checked);
+        let checked = Intake::check(intake.as_mut(), request, None).await.map_err(refused)?;
+        if let Some(user) = user {
+            user.count_copy(stream, checked.get().payload_bytes());
+        }
+        let (reply, outcome) = PublishReply::one();
+        // A burst that is dropped answers its messages with an error.
+        let _ =
+            timeout(COPY_PATIENCE, Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, None))
+                .await;
+        Ok(PendingCopy { stream: stream.to_owned(), outcome, deadline: Instant::now() + COPY_PATIENCE })
+    }
+}

@@ -25,6 +25,9 @@ const KEY_BYTES_MAX: usize = 32 * 1024;
 /// The codes of a shell that cannot find or run a command.
 const NOT_RUN: [i32; 2] = [126, 127];
 
+/// The variables with the worker's login.
+const CREDENTIALS: [&str; 3] = ["LIFTBRIDGE_USER", "LIFTBRIDGE_PASSWORD", "LIFTBRIDGE_TOKEN"];
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct WorkArguments {
     /// The name of the queue.
@@ -33,6 +36,10 @@ pub(crate) struct WorkArguments {
     /// LIFTBRIDGE_PARTITION, LIFTBRIDGE_OFFSET, LIFTBRIDGE_TRIES, and LIFTBRIDGE_KEY if the key is text.
     #[arg(long, value_name = "COMMAND")]
     exec: String,
+    /// Keep LIFTBRIDGE_USER, LIFTBRIDGE_PASSWORD and LIFTBRIDGE_TOKEN from the command. Use it unless the command logs
+    /// in.
+    #[arg(long)]
+    hide_credentials: bool,
     /// How many commands run side by side.
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256), value_name = "COUNT")]
     at_once: u16,
@@ -153,6 +160,11 @@ async fn execute(job: &Job, arguments: &WorkArguments) -> io::Result<Option<(Exi
     command.env("LIFTBRIDGE_STREAM", stream).env("LIFTBRIDGE_PARTITION", partition.to_string());
     command.env("LIFTBRIDGE_OFFSET", offset.to_string()).env("LIFTBRIDGE_TRIES", job.tries().to_string());
     command.env_remove("LIFTBRIDGE_KEY").envs(key.and_then(Result::ok).map(|key| ("LIFTBRIDGE_KEY", key)));
+    if arguments.hide_credentials {
+        for name in CREDENTIALS {
+            command.env_remove(name);
+        }
+    }
     let (child, value) = (command.spawn()?, value.clone());
     let mut killing = Killing(Some(Pid::from_child(&child)));
     let waiting = tokio::task::spawn_blocking(move || feed_and_wait(child, value));

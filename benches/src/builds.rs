@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use liftbridge_client::{AckPolicy, Client, Record};
+use liftbridge_client::{AckPolicy, Client, Outgoing, Record};
 use liftbridge_proto::api;
 use liftbridge_tests::misbehaving::{Door, Doors, HttpLink, KafkaLink, with_all_doors};
 use liftbridge_tests::server::{Options, Server, command_of};
+use liftbridge_types::SchemaType;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -25,6 +26,7 @@ use crate::grpc::publish::publish;
 use crate::nats::client::Publisher;
 use crate::noop_server::VALUE;
 use crate::process::processor_time_of;
+use crate::schemas::CheckedStream;
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
@@ -49,11 +51,13 @@ enum Way {
     HttpLines,
     Kafka,
     Nats,
+    CheckedSingles(SchemaType),
+    CheckedBatches(SchemaType),
     Consuming(Consuming),
 }
 
 /// Each way with its name, and its messages in a round as a share of those in the measurements of gRPC.
-const WAYS: [(Way, &str, f64); 14] = [
+const WAYS: [(Way, &str, f64); 17] = [
     (Way::Pipelined, "gRPC, pipelined", 0.3),
     (Way::Unary, "gRPC, 32 unary calls", 0.025),
     (Way::Batches, "gRPC, batches", 1.5),
@@ -61,6 +65,9 @@ const WAYS: [(Way, &str, f64); 14] = [
     (Way::HttpLines, "HTTP, 1000 lines in a body", 0.6),
     (Way::Kafka, "Kafka, batches of 16 KiB", 0.6),
     (Way::Nats, "NATS, 128 B", 1.5),
+    (Way::CheckedSingles(SchemaType::Avro), "gRPC, pipelined, checked by Avro", 0.3),
+    (Way::CheckedBatches(SchemaType::Avro), "gRPC, batches, checked by Avro", 1.0),
+    (Way::CheckedBatches(SchemaType::Json), "gRPC, batches, checked by JSON Schema", 0.4),
     (Way::Consuming(Consuming::Subscription), "gRPC, a subscription", 0.5),
     (Way::Consuming(Consuming::Batches), "gRPC, reading batches", 3.0),
     (Way::Consuming(Consuming::HttpPages), "HTTP, pages of 1000 messages", 0.1),
@@ -111,6 +118,9 @@ struct Build {
     server: Server,
     connection: Connection,
     client: Client,
+    client_without_batches: Client,
+    avro: CheckedStream,
+    json: CheckedStream,
     _directory: TempDir,
 }
 
@@ -141,17 +151,21 @@ impl Build {
         let server = start_with_all_doors(program, &directory).await?;
         let connection = Connection::open(server.grpc, 0).await?;
         connection.create_streams(1).await?;
-        let client = Client::builder([server.grpc.to_string()]).connect().await?;
-        batches(&client, READ, consuming::STORED).await?;
-        Ok(Self { server, connection, client, _directory: directory })
+        let builder = Client::builder([server.grpc.to_string()]);
+        let avro = CheckedStream::create(&builder, SchemaType::Avro).await?;
+        let json = CheckedStream::create(&builder, SchemaType::Json).await?;
+        let client_without_batches = builder.clone().without_batches().connect().await?;
+        let client = builder.connect().await?;
+        batches(&client, READ, &VALUE, consuming::STORED).await?;
+        Ok(Self { server, connection, client, client_without_batches, avro, json, _directory: directory })
     }
 
     /// A round ends when its messages are committed, so no sync is left for the round of the other server.
     async fn round(&self, way: Way, messages: u64) -> Result<Round, Failure> {
-        let (first, busy_before) = (self.committed().await?, processor_time_of(self.server.process_id())?);
+        let (first, busy_before) = (self.committed(way).await?, processor_time_of(self.server.process_id())?);
         let start = Instant::now();
         let sent = self.run(way, messages).await?;
-        while !matches!(way, Way::Consuming(_)) && self.committed().await? - first < sent {
+        while !matches!(way, Way::Consuming(_)) && self.committed(way).await? - first < sent {
             if start.elapsed() > Duration::from_secs(60) {
                 return Err(format!("messages of {way:?} were not stored").into());
             }
@@ -162,9 +176,17 @@ impl Build {
         Ok(Round { rate, busy_micros: busy.as_secs_f64() * 1e6 / to_f64(sent) })
     }
 
-    async fn committed(&self) -> Result<u64, Failure> {
+    fn checked(&self, schema_type: SchemaType) -> &CheckedStream {
+        if schema_type == SchemaType::Avro { &self.avro } else { &self.json }
+    }
+
+    async fn committed(&self, way: Way) -> Result<u64, Failure> {
+        let stream = match way {
+            Way::CheckedSingles(schema_type) | Way::CheckedBatches(schema_type) => self.checked(schema_type).name,
+            _ => WRITTEN,
+        };
         let partition = liftbridge_types::PartitionId::new(0).ok_or("there is a partition 0")?;
-        Ok(self.client.fetch_partition_metadata(WRITTEN, partition).await?.high_watermark.get())
+        Ok(self.client.fetch_partition_metadata(stream, partition).await?.high_watermark.get())
     }
 
     /// Sends or gets about this many messages or positions, and returns their number.
@@ -173,7 +195,14 @@ impl Build {
         match way {
             Way::Pipelined => tokio::spawn(publish(self.connection.clone(), WRITTEN, messages)).await??,
             Way::Unary => return unary(&self.connection, messages.div_ceil(UNARY_CALLS)).await,
-            Way::Batches => batches(&self.client, WRITTEN, messages).await?,
+            Way::Batches => batches(&self.client, WRITTEN, &VALUE, messages).await?,
+            Way::CheckedSingles(schema_type) => {
+                singles(&self.client_without_batches, self.checked(schema_type), messages).await?
+            }
+            Way::CheckedBatches(schema_type) => {
+                let CheckedStream { name, value } = self.checked(schema_type);
+                batches(&self.client, name, value, messages).await?;
+            }
             Way::HttpSingle => return by_http(&doors, 1, messages).await,
             Way::HttpLines => return by_http(&doors, BODY_LINES, messages.div_ceil(BODY_LINES)).await,
             Way::Kafka => return by_kafka(&doors, messages.div_ceil(BATCH_RECORDS.into())).await,
@@ -201,11 +230,23 @@ async fn unary(connection: &Connection, calls_in_a_row: u64) -> Result<u64, Fail
     Ok(UNARY_CALLS * calls_in_a_row)
 }
 
-async fn batches(client: &Client, stream: &str, messages: u64) -> Result<(), Failure> {
-    let (producer, value) = (client.producer_for(stream).ack(AckPolicy::Leader).build().await?, VALUE);
+async fn singles(client: &Client, stream: &CheckedStream, messages: u64) -> Result<(), Failure> {
+    let producer = client.producer();
     let mut acks = Vec::new();
     for _ in 0..messages {
-        acks.push(producer.send(Record::new(&value)).await?);
+        acks.push(producer.publish(stream.name, Outgoing::new(stream.value.clone()).ack(AckPolicy::Leader)).await?);
+    }
+    for ack in acks {
+        ack.await?;
+    }
+    Ok(())
+}
+
+async fn batches(client: &Client, stream: &str, value: &[u8], messages: u64) -> Result<(), Failure> {
+    let producer = client.producer_for(stream).ack(AckPolicy::Leader).build().await?;
+    let mut acks = Vec::new();
+    for _ in 0..messages {
+        acks.push(producer.send(Record::new(value)).await?);
     }
     for ack in acks {
         ack.await?;

@@ -105,6 +105,23 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
+/// A stream with a full check, and a value that fits it.
+pub(crate) struct CheckedStream {
+    pub(crate) name: &'static str,
+    pub(crate) value: Bytes,
+}
+
+impl CheckedStream {
+    pub(crate) async fn create(builder: &ClientBuilder, schema_type: SchemaType) -> Result<Self, Failure> {
+        let case = CASES.iter().find(|case| case.schema_type == schema_type).ok_or("there is no such case")?;
+        let value = register(builder.clone(), case).await?;
+        let name = schema_type.name();
+        let checks = CheckChanges::new().check(SchemaCheck::Full).subject(name);
+        builder.clone().connect().await?.create_checked_stream(NewStream::new(name), checks).await?;
+        Ok(Self { name, value })
+    }
+}
+
 /// Sends one body of CSV again and again: to a stream that encodes it as Avro, and to one that stores it as JSON.
 fn measure_rows(scale: &Scale, runtime: &Runtime, builder: &ClientBuilder, http: SocketAddr) -> Result<Row, Failure> {
     let client = runtime.block_on(builder.clone().connect())?;

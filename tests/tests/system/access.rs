@@ -105,6 +105,10 @@ impl Client {
         ApiClient::new(self.0.clone())
     }
 
+    pub(crate) fn connection(&self) -> Connection {
+        self.0.clone()
+    }
+
     fn access(&self) -> AccessClient<Connection> {
         AccessClient::new(self.0.clone())
     }
@@ -117,7 +121,7 @@ impl Client {
         self.access().revoke_policy(policies(rules)).await.unwrap().into_inner()
     }
 
-    async fn put_user(&self, name: &str, password: &str) {
+    pub(crate) async fn put_user(&self, name: &str, password: &str) {
         let request = v1::PutUserRequest { name: name.to_owned(), verifiers: verifiers(password), only_if: None };
         self.access().put_user(request).await.unwrap();
     }

@@ -2,7 +2,7 @@
 
 mod access;
 mod browsers;
-mod client;
+pub(crate) mod client;
 mod cluster;
 mod containers;
 mod description;

@@ -26,6 +26,7 @@ mod reading_batches;
 mod release_fixture;
 mod rust_client;
 mod schemas;
+mod teams;
 mod times;
 mod transactions;
 mod weather;

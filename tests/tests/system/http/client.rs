@@ -13,21 +13,21 @@ use tokio::net::TcpStream;
 
 use super::description;
 
-pub(super) struct Request {
+pub(crate) struct Request {
     address: SocketAddr,
     request: hyper::Request<Body>,
     is_http2: bool,
 }
 
-pub(super) fn get(server: &Server, path: &str) -> Request {
+pub(crate) fn get(server: &Server, path: &str) -> Request {
     request(server, Method::GET, path, Body::empty())
 }
 
-pub(super) fn post(server: &Server, path: &str, body: impl Into<Body>) -> Request {
+pub(crate) fn post(server: &Server, path: &str, body: impl Into<Body>) -> Request {
     request(server, Method::POST, path, body.into())
 }
 
-pub(super) fn request(server: &Server, method: Method, path: &str, body: Body) -> Request {
+pub(crate) fn request(server: &Server, method: Method, path: &str, body: Body) -> Request {
     // A server that listens on all addresses is asked on loopback, too.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, server.http.port()));
     let request = hyper::Request::builder().method(method).uri(path).header("host", address.to_string());
@@ -35,20 +35,20 @@ pub(super) fn request(server: &Server, method: Method, path: &str, body: Body) -
 }
 
 impl Request {
-    pub(super) fn header(mut self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
         self.request.headers_mut().insert(name, HeaderValue::from_str(value).unwrap());
         self
     }
 
     /// The same request in HTTP/2, by prior knowledge. There, the host is a part of the URL.
-    pub(super) fn in_http2(mut self) -> Self {
+    pub(crate) fn in_http2(mut self) -> Self {
         let host = self.request.headers_mut().remove("host").unwrap();
         *self.request.uri_mut() = format!("http://{}{}", host.to_str().unwrap(), self.request.uri()).parse().unwrap();
         Self { is_http2: true, ..self }
     }
 
     /// Sends the request, and returns when the head of the answer is there.
-    pub(super) async fn open(self) -> Response<Body> {
+    pub(crate) async fn open(self) -> Response<Body> {
         let socket = TokioIo::new(TcpStream::connect(self.address).await.unwrap());
         let answer = async {
             if self.is_http2 {
@@ -64,7 +64,7 @@ impl Request {
         within("an answer", answer).await.expect("the server answers").map(Body::new)
     }
 
-    pub(super) async fn send(self) -> Answer {
+    pub(crate) async fn send(self) -> Answer {
         let (method, uri) = (self.request.method().clone(), self.request.uri().clone());
         let (head, body) = self.open().await.into_parts();
         let body = within("the end of an answer", axum::body::to_bytes(body, usize::MAX)).await.unwrap();
@@ -77,34 +77,34 @@ impl Request {
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     asked: String,
-    pub(super) status: u16,
+    pub(crate) status: u16,
     headers: HeaderMap,
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 impl Answer {
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 
     #[track_caller]
-    pub(super) fn assert_status(&self, status: u16) -> &Self {
+    pub(crate) fn assert_status(&self, status: u16) -> &Self {
         assert_eq!(self.status, status, "{}: {}", self.asked, self.body);
         self
     }
 
     /// The body, which must be one line of JSON with this status.
     #[track_caller]
-    pub(super) fn json(&self, status: u16) -> Value {
+    pub(crate) fn json(&self, status: u16) -> Value {
         assert_eq!(self.assert_status(status).body.lines().count(), 1, "{self:?}");
         serde_json::from_str(&self.body).unwrap()
     }
 
     /// The body, which must be a refusal with this status and code.
     #[track_caller]
-    pub(super) fn refusal(&self, status: u16, code: &str) -> Value {
+    pub(crate) fn refusal(&self, status: u16, code: &str) -> Value {
         let refusal = self.json(status);
         assert_eq!(refusal["code"], code, "{}: {refusal}", self.asked);
         refusal

@@ -1,0 +1,49 @@
+//! A subject that follows from a message needs the right of its publisher.
+
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::producers_client::ProducersClient;
+use tonic::Code;
+
+use super::*;
+
+#[tokio::test]
+async fn with_a_subject_of_the_record_a_hidden_schema_looks_like_a_missing_one() {
+    let teams = Teams::start().await;
+    teams.run("ada", "streams alter ada-in --schema-check full --schema-subject @").await;
+    let by_id = async || teams.publish("ada", "ada-in", &b"\0\0\0\0\x01\x02x"[..]).await;
+    let by_name =
+        async || teams.post("ada", "/v1/streams/ada-in/publish/json?message=billing.Account", json!({})).await;
+    let missing = [by_id().await.json(400), by_name().await.json(400)];
+
+    let fields = json!([{ "name": "plan", "type": "string", "default": "hidden" }]);
+    teams
+        .register("billing.Account", "AVRO", json!({ "type": "record", "name": "billing.Account", "fields": fields }))
+        .await;
+    assert_eq!([by_id().await.json(400), by_name().await.json(400)], missing);
+
+    let read = &["allow ada FetchMetadata stream:billing.*"];
+    teams.root.add(read).await;
+    assert_eq!([by_id().await.status, by_name().await.status], [200, 200]);
+    teams.root.revoke(read).await;
+    assert_eq!([by_id().await.json(400), by_name().await.json(400)], missing);
+    teams.get("ada", "/console/api/schema?subject=billing.Account").await.assert_status(403);
+}
+
+#[tokio::test]
+async fn a_batch_whose_check_takes_several_jobs_is_checked_to_its_end() {
+    let teams = Teams::start().await;
+    let id = teams.register("ada-in-value", "AVRO", json!({ "type": "array", "items": "null" })).await;
+    teams.run("ada", "streams alter ada-in --schema-check full").await;
+    let publish = async |last: &[u8]| {
+        // Each of these is an array of 999,000 nulls.
+        let values = [&[0xb0, 0xf9, 0x79, 0][..]; 12].into_iter().chain([last]);
+        let messages =
+            values.map(|value| v1::BatchedMessage { value: [&id, value].concat().into(), ..Default::default() });
+        let request =
+            v1::PublishBatchRequest { stream: "ada-in".into(), messages: messages.collect(), ..Default::default() };
+        ProducersClient::new(teams.root.connection()).publish_batch(request).await
+    };
+    assert_eq!(publish(&[0, 0]).await.unwrap_err().code(), Code::InvalidArgument);
+    publish(&[0]).await.unwrap();
+    teams.until_count("ada-in", 13).await;
+}

@@ -14,9 +14,9 @@ use crate::misfit::Misfit;
 /// The wire types.
 const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
-const COUNTED: u64 = 2;
-const GROUP_START: u64 = 3;
-const GROUP_END: u64 = 4;
+pub(super) const COUNTED: u64 = 2;
+pub(super) const GROUP_START: u64 = 3;
+pub(super) const GROUP_END: u64 = 4;
 const FIXED_32: u64 = 5;
 
 /// What the check needs of one message.
@@ -26,7 +26,8 @@ pub(super) struct Layout {
     pub(super) nested: Vec<RecordType>,
     /// By number.
     fields: Vec<Field>,
-    has_required: bool,
+    /// The positions of the required fields. A message pays only for these, because it must have bytes for each.
+    required: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -35,6 +36,8 @@ struct Field {
     name: String,
     content: Content,
     label: Label,
+    /// Its position among the required fields.
+    rank: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,16 +75,23 @@ impl Layout {
                 Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => Content::Number(FIXED_32),
                 _ => Content::Number(VARINT),
             };
-            Field { number: own.number().unsigned_abs().into(), name: own.name().into(), content, label: own.label() }
+            Field {
+                number: own.number().unsigned_abs().into(),
+                name: own.name().into(),
+                content,
+                label: own.label(),
+                rank: None,
+            }
         };
         let layout = |descriptor: &MessageDescriptor| {
             let mut fields =
                 Vec::from_iter(descriptor.fields().map(|it| field(it.field_descriptor_proto(), it.kind())));
             fields.extend(descriptor.extensions().map(|it| field(it.field_descriptor_proto(), it.kind())));
             fields.sort_by_key(|field| field.number);
-            let has_required = fields.iter().any(|field| field.label == Label::Required);
+            let required = Vec::from_iter((0..fields.len()).filter(|at| fields[*at].label == Label::Required));
+            required.iter().zip(0..).for_each(|(at, rank)| fields[*at].rank = Some(rank));
             let nested = descriptor.child_messages().map(record).collect();
-            Self { descriptor: descriptor.clone(), nested, fields, has_required }
+            Self { descriptor: descriptor.clone(), nested, fields, required }
         };
         (all.iter().map(layout).collect(), file.messages().map(record).collect())
     }
@@ -104,7 +114,7 @@ impl Protobuf {
 
     fn pass(&self, input: &mut Input<'_>, within: Within, items: &mut Items) -> Result<(), Misfit> {
         let layout = &self.layouts[within.record.0];
-        let mut is_seen = if layout.has_required { vec![false; layout.fields.len()] } else { Vec::new() };
+        let mut is_seen = if layout.required.is_empty() { Vec::new() } else { vec![false; layout.required.len()] };
         while !input.0.is_empty() || within.group.is_some() {
             items.count(within.depth)?;
             let tag = input.varint()?;
@@ -114,12 +124,12 @@ impl Protobuf {
             let position = layout.position_of(tag >> 3)?;
             let field = &layout.fields[position];
             self.pass_field(field, tag & 7, input, within.depth, items).map_err(|it| it.within(&field.name))?;
-            if let Some(is_seen) = is_seen.get_mut(position) {
-                *is_seen = true;
+            if let Some(rank) = field.rank {
+                is_seen[rank as usize] = true;
             }
         }
-        match layout.fields.iter().zip(is_seen).find(|(field, is_seen)| !is_seen && field.label == Label::Required) {
-            Some((field, _)) => Err(Misfit::new("it is required, and missing").within(&field.name)),
+        match is_seen.iter().position(|is_seen| !is_seen).map(|rank| &layout.fields[layout.required[rank]]) {
+            Some(field) => Err(Misfit::new("it is required, and missing").within(&field.name)),
             None => Ok(()),
         }
     }
@@ -157,12 +167,12 @@ impl Protobuf {
 }
 
 #[inline]
-fn counted<'a>(input: &mut Input<'a>) -> Result<Input<'a>, Misfit> {
+pub(super) fn counted<'a>(input: &mut Input<'a>) -> Result<Input<'a>, Misfit> {
     input.varint().and_then(|count| input.take(count)).map(Input)
 }
 
 #[inline]
-fn pass_number(wire_type: u64, input: &mut Input<'_>) -> Result<(), Misfit> {
+pub(super) fn pass_number(wire_type: u64, input: &mut Input<'_>) -> Result<(), Misfit> {
     match wire_type {
         FIXED_32 => input.take(4).map(drop),
         FIXED_64 => input.take(8).map(drop),

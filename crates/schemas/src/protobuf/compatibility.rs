@@ -13,6 +13,12 @@ struct Pair {
     writer: MessageDescriptor,
 }
 
+/// The names of the `oneof`s of a [`Pair`].
+struct Oneofs<'a> {
+    reader: BTreeSet<&'a str>,
+    writer: BTreeSet<&'a str>,
+}
+
 impl Protobuf {
     pub(crate) fn reads(&self, writer: &Self) -> Result<(), Misfit> {
         let (own, other) = (self.file.package_name(), writer.file.package_name());
@@ -46,31 +52,33 @@ impl Pair {
                 return Err(Misfit::new("only one of the versions requires it").within(field.name()));
             }
         }
+        let names = Oneofs { reader: oneof_names(&self.reader), writer: oneof_names(&self.writer) };
         let mut sources = BTreeMap::new();
         for written in self.writer.fields() {
             let read = self.reader.get_field(written.number());
             let types = read.as_ref().map_or(Ok(()), |read| compare_types(read, &written, open));
-            let oneofs = |()| self.compare_oneofs(read.as_ref(), &written, &mut sources);
+            let oneofs = |()| names.compare(read.as_ref(), &written, &mut sources);
             types.and_then(oneofs).map_err(|it| it.within(written.name()))?;
         }
         Ok(())
     }
+}
 
+impl Oneofs<'_> {
     /// A reader keeps only one field of a `oneof`. `sources` has the field or the `oneof` that each new one was.
-    fn compare_oneofs(
+    fn compare(
         &self,
         read: Option<&FieldDescriptor>,
         written: &FieldDescriptor,
         sources: &mut BTreeMap<String, String>,
     ) -> Result<(), Misfit> {
         let name_of = |it: &FieldDescriptor| Some(it.containing_oneof().filter(is_written_out)?.name().to_owned());
-        let has = |message: &MessageDescriptor, name: &str| message.oneofs().any(|it| it.name() == name);
         match (read.and_then(name_of), name_of(written)) {
             (now, before) if now == before => Ok(()),
-            (_, Some(before)) if has(&self.reader, &before) => {
+            (_, Some(before)) if self.reader.contains(before.as_str()) => {
                 Err(Misfit::new(format_args!("it is no longer in the oneof `{before}`")))
             }
-            (Some(now), _) if has(&self.writer, &now) => {
+            (Some(now), _) if self.writer.contains(now.as_str()) => {
                 Err(Misfit::new(format_args!("it has moved into the existing oneof `{now}`")))
             }
             (Some(now), before) => {
@@ -82,6 +90,10 @@ impl Pair {
             (None, _) => Ok(()),
         }
     }
+}
+
+fn oneof_names(message: &MessageDescriptor) -> BTreeSet<&str> {
+    message.descriptor_proto().oneof_decl.iter().map(|oneof| oneof.name()).collect()
 }
 
 /// `false` for the one that the compiler makes for an `optional` field.

@@ -2,6 +2,7 @@
 
 mod check;
 mod compatibility;
+mod cost;
 mod data_type;
 mod decode;
 mod encode;
@@ -34,6 +35,8 @@ struct Type {
     /// Full names.
     aliases: Vec<String>,
     logical: Option<Logical>,
+    /// For each branch of a union, whether its JSON is wrapped in its name.
+    wrapped: Vec<bool>,
 }
 
 #[derive(Debug)]
@@ -77,20 +80,6 @@ struct Field {
 }
 
 impl Avro {
-    /// Whether a few bytes can stand for very many items, because some take no bytes.
-    pub(crate) fn is_costly(&self) -> bool {
-        const EMPTY_FIELDS_MAX: usize = 16;
-        let is_empty = |id: TypeId| matches!(self.types[id].shape, Shape::Null | Shape::Fixed(0));
-        self.types.iter().any(|it| match &it.shape {
-            Shape::Array(item) => is_empty(*item),
-            Shape::Record(record) => {
-                let empty = record.fields.iter().filter(|field| is_empty(field.type_id)).count();
-                empty == record.fields.len() || empty > EMPTY_FIELDS_MAX
-            }
-            _ => false,
-        })
-    }
-
     pub(crate) fn name(&self) -> &str {
         &self.types[self.root].name
     }

@@ -5,8 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::budget::Budget;
 use crate::limits::{COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
+
+/// A step of a comparison is worth so many steps of a [`Budget`].
+const BUDGET_STEPS: usize = 32;
 
 /// Whether one schema reads another. The outer error means that the comparison has no result.
 pub(crate) type Verdict = Result<Result<(), Misfit>, InvalidSchema>;
@@ -18,20 +22,25 @@ pub(crate) type Pair = [usize; 2];
 pub(crate) struct Comparison {
     failed: BTreeMap<Pair, Misfit>,
     assumed: BTreeSet<Pair>,
-    step_count: u32,
+    step_count: usize,
     depth: usize,
 }
 
 impl Comparison {
-    pub(crate) fn run(compare: impl Fn(&mut Self) -> Result<(), Misfit>) -> Verdict {
+    /// Counts its work in `total`.
+    pub(crate) fn run(total: &Budget, compare: impl Fn(&mut Self) -> Result<(), Misfit>) -> Verdict {
         let mut comparison = Self::default();
         loop {
             let failed_before = comparison.failed.len();
             let verdict = compare(&mut comparison);
             if comparison.step_count > COMPARISON_STEPS_MAX {
-                return Err(InvalidSchema::new("it is too complex to compare: split it, or set the level `NONE`"));
+                return Err(InvalidSchema::new(format_args!(
+                    "it is too complex to compare in {COMPARISON_STEPS_MAX} steps and {COMPARISON_DEPTH_MAX} levels: \
+                     split it, or set the level `NONE`"
+                )));
             }
             if verdict.is_err() || comparison.failed.len() == failed_before {
+                total.count(comparison.step_count * BUDGET_STEPS);
                 return Ok(verdict);
             }
             comparison.assumed.clear();
@@ -51,7 +60,10 @@ impl Comparison {
         if !self.assumed.insert(pair) {
             return Ok(());
         }
-        self.deeper(compare).inspect_err(|misfit| drop(self.failed.insert(pair, misfit.clone())))
+        let Err(misfit) = self.deeper(compare) else { return Ok(()) };
+        self.steps(misfit.memory_bytes() / 160)?;
+        self.failed.insert(pair, misfit.clone());
+        Err(misfit)
     }
 
     pub(crate) fn deeper(&mut self, compare: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
@@ -67,7 +79,12 @@ impl Comparison {
 
     /// Counts some work. Once this fails, every later step fails too.
     pub(crate) fn step(&mut self) -> Result<(), Misfit> {
-        self.step_count = self.step_count.saturating_add(1);
+        self.steps(1)
+    }
+
+    /// The same for work that grows with a name or a list.
+    pub(crate) fn steps(&mut self, count: usize) -> Result<(), Misfit> {
+        self.step_count = self.step_count.saturating_add(count);
         if self.step_count > COMPARISON_STEPS_MAX { Err(Misfit::new("too complex")) } else { Ok(()) }
     }
 }

@@ -70,8 +70,9 @@ impl Encoder {
     }
 
     /// Whether even a short row can take long.
+    #[allow(clippy::misnamed_getters, reason = "the field `is_costly` of a schema is about checks")]
     pub fn is_costly(&self) -> bool {
-        self.schema.is_costly
+        self.schema.is_costly_to_encode
     }
 
     /// The id of its schema.

@@ -1,35 +1,44 @@
 //! JSON Schemas. `jsonschema` validates values. `format` is only a note, as the specification has it.
 
+mod checker;
 mod compatibility;
+mod compile_cost;
 mod documents;
 mod encode;
+mod meter;
+mod pattern;
+mod pattern_cost;
 mod place;
+mod size;
 mod survey;
+mod table_cost;
 #[cfg(test)]
 mod tests;
 mod types;
+mod unique;
+mod weight;
 mod work;
 
+use jsonschema::ValidationError;
 use jsonschema::error::ValidationErrorKind;
-use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use self::checker::Checker;
 use self::documents::Documents;
 use self::place::Place;
 use self::survey::Survey;
+use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::data_type::{DataType, TypeWalk};
 use crate::input::Items;
 use crate::language::Forms;
-use crate::limits::JSON_BYTES_MAX;
+use crate::limits::{JSON_BYTES_MAX, VALUE_STEPS_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::row::Cell;
 
-/// The bound of one search. The engine without backtracking has no look-ahead, which schemas use.
-const BACKTRACK_STEPS_MAX: usize = 100_000;
-/// With more subschemas for one value, even a short message can take long.
-const QUICK_APPLIED_MAX: usize = 256;
+/// With more steps for tables, the first check can take long.
+const QUICK_LATE_STEPS_MAX: usize = 1_000_000;
 /// `jsonschema` compiles up to 16 targets of `$ref` within each other, and each can be 100 deep. That takes more than
 /// the stack of a server's thread. Only the part that is used takes memory.
 const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
@@ -37,36 +46,49 @@ const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     documents: Documents,
-    validator: Validator,
+    checker: Checker,
     /// Of a value.
     depth_max: usize,
-    pub(crate) is_costly: bool,
     pub(crate) pattern_bytes: usize,
 }
 
 impl JsonSchema {
-    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
-            let compiling = thread.spawn_scoped(scope, || Self::build(text, imports)).expect("a thread can be started");
+            let compiling =
+                thread.spawn_scoped(scope, || Self::build(text, imports, budget)).expect("a thread can be started");
             compiling.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 
-    fn build(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let (documents, applied) = Documents::parse(text, imports)?;
-        let survey = Survey::of(documents.roots())?;
+    fn build(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
+        let (documents, applied) = Documents::parse(text, imports, budget)?;
+        let survey = Survey::of(documents.roots(), budget)?;
         let depth_max = work::depth_max(survey.chain_length(applied.height))?;
-        let is_costly = applied.count > QUICK_APPLIED_MAX || survey.backtracks || survey.has_unknown_references();
-        let root = documents.root().value;
-        let patterns =
-            PatternOptions::fancy_regex().backtrack_limit(BACKTRACK_STEPS_MAX).size_limit(survey.pattern_bytes_max());
-        let options = jsonschema::options().should_validate_formats(false).with_pattern_options(patterns);
-        // Confluent's registry has the same default.
-        let options = if root.get("$schema").is_none() { options.with_draft(Draft::Draft7) } else { options };
-        let built = options.with_retriever(documents.clone()).build(root);
-        let validator = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
-        Ok(Self { documents, validator, depth_max, is_costly, pattern_bytes: survey.pattern_bytes() })
+        // A schema that gets this error is not compiled, so the two costs do not add up.
+        Budget::new(budget.steps_max).spend(compile_cost::error_bytes(documents.root().value, 0))?;
+        let late_steps = documents.roots().map(|root| table_cost::spend(root, budget)).sum::<Result<usize, _>>()?;
+        if !imports.is_empty() || survey.may_compile_twice() {
+            let trial = compile_cost::try_out(&documents, &survey, budget);
+            budget.check()?;
+            // The text of the error would show the changes of the trial.
+            trial.map_err(|it| InvalidSchema::new(at_its_field(Misfit::new(it.masked_with("the value")), &it)))?;
+        }
+        let is_quick = late_steps <= QUICK_LATE_STEPS_MAX
+            && !survey.backtracks()
+            && !survey.has_unknown_references()
+            && weight::is_quick(documents.root(), &survey, budget);
+        let built = match is_quick {
+            true => Checker::quick(&documents, &survey),
+            false => Checker::costly(&documents, &survey, survey.prices(applied)),
+        };
+        let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
+        Ok(Self { documents, checker, depth_max, pattern_bytes: survey.pattern_bytes() })
+    }
+
+    pub(crate) fn is_costly(&self) -> bool {
+        matches!(self.checker, Checker::Costly(_))
     }
 
     pub(crate) fn forms(&self, text: &str) -> Forms {
@@ -77,7 +99,7 @@ impl JsonSchema {
     }
 
     pub(crate) fn data_type(&self) -> DataType {
-        Place::of([self.documents.root()]).data_type(&mut TypeWalk::new())
+        Place::of([self.documents.root()], &Budget::new(VALUE_STEPS_MAX)).data_type(&mut TypeWalk::new())
     }
 
     pub(crate) fn title(&self) -> &str {
@@ -85,16 +107,17 @@ impl JsonSchema {
     }
 
     pub(crate) fn check(&self, text: &[u8]) -> Result<(), Misfit> {
+        work::check_long_text(text)?;
         let value: Value = serde_json::from_slice(text).map_err(Misfit::no_json)?;
         if work::repeats_name(text, &value) {
             return Err(Misfit::new("an object has two members with the same name, or a reserved name"));
         }
         work::check_size(&value, 0, self.depth_max, &mut Items::default())?;
-        if self.validator.is_valid(&value) {
+        if self.checker.is_valid(&value)? {
             return Ok(());
         }
-        let searched = work::is_searchable(self.documents.root(), &value).then(|| self.validator.validate(&value));
-        Err(searched.and_then(Result::err).map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
+        let searched = work::is_searchable(self.documents.root(), &value).then(|| self.checker.fault(&value));
+        Err(searched.flatten().map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
     }
 
     /// The value as it is, on one line.

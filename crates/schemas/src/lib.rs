@@ -21,6 +21,7 @@
 //! ```
 
 mod avro;
+mod budget;
 mod bundle;
 mod comparison;
 pub mod confluent;

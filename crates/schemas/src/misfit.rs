@@ -1,6 +1,6 @@
 //! Why a schema is invalid, and why a value or another version does not fit it.
 
-use std::fmt::{self, Display};
+use std::fmt::{self, Display, Write};
 
 use liftbridge_types::is_unprintable;
 use thiserror::Error;
@@ -20,7 +20,7 @@ pub struct InvalidSchema(String);
 
 impl InvalidSchema {
     pub(crate) fn new(reason: impl Display) -> Self {
-        Self(cut(&reason.to_string(), REASON_CHARACTERS_MAX))
+        Self(cut(reason, REASON_CHARACTERS_MAX))
     }
 }
 
@@ -38,7 +38,7 @@ struct Details {
 impl Misfit {
     #[cold]
     pub(crate) fn new(reason: impl Display) -> Self {
-        Self(Box::new(Details { path: Vec::new(), reason: cut(&reason.to_string(), REASON_CHARACTERS_MAX) }))
+        Self(Box::new(Details { path: Vec::new(), reason: cut(reason, REASON_CHARACTERS_MAX) }))
     }
 
     #[cold]
@@ -66,7 +66,7 @@ impl Misfit {
     #[cold]
     pub(crate) fn within(mut self, name: impl Display) -> Self {
         if self.0.path.len() < PATH_NAMES_MAX {
-            self.0.path.push(cut(&name.to_string(), NAME_CHARACTERS_MAX));
+            self.0.path.push(cut(name, NAME_CHARACTERS_MAX));
         }
         self
     }
@@ -75,6 +75,11 @@ impl Misfit {
     pub fn field(&self) -> Option<String> {
         let names = Vec::from_iter(self.0.path.iter().rev().map(String::as_str));
         (!names.is_empty()).then(|| names.join("."))
+    }
+
+    /// An estimate of its memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.0.path.iter().chain([&self.0.reason]).map(|text| 64 + text.len()).sum()
     }
 
     /// What is wrong.
@@ -103,9 +108,26 @@ impl Display for Misfit {
 impl std::error::Error for Misfit {}
 
 /// A short text without control characters.
-fn cut(text: &str, characters_max: usize) -> String {
-    let mut characters = text.chars().map(|it| if is_unprintable(it) { ' ' } else { it });
-    let mut start: String = characters.by_ref().take(characters_max).collect();
-    start.extend(characters.next().map(|_| '…'));
-    start
+fn cut(text: impl Display, characters_max: usize) -> String {
+    let mut start = Start { text: String::with_capacity(64), characters_left: characters_max };
+    if write!(start, "{text}").is_err() {
+        start.text.push('…');
+    }
+    start.text
+}
+
+/// Ends the formatting when it is full, so that a long name costs no more than a short one.
+struct Start {
+    text: String,
+    characters_left: usize,
+}
+
+impl Write for Start {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        for character in text.chars() {
+            self.characters_left = self.characters_left.checked_sub(1).ok_or(fmt::Error)?;
+            self.text.push(if is_unprintable(character) { ' ' } else { character });
+        }
+        Ok(())
+    }
 }

@@ -2,7 +2,9 @@
 
 mod check;
 mod compatibility;
+mod compile_cost;
 mod data_type;
+mod decode_cost;
 mod encode;
 mod files;
 mod guard;
@@ -18,10 +20,11 @@ use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
 
 use self::check::Layout;
 use self::print::Order;
+use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::input::{Input, write_count};
 use crate::language::{Forms, RecordType};
-use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
+use crate::limits::{DECODING_STEPS_MAX, DEPTH_MAX, JSON_BYTES_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
 
 #[derive(Debug)]
@@ -33,16 +36,20 @@ pub(crate) struct Protobuf {
     layouts: Vec<Layout>,
     /// The messages of the file that are not nested.
     outermost: Vec<RecordType>,
+    /// The most fields of one `oneof`.
+    widest_oneof: usize,
 }
 
 impl Protobuf {
-    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
         if text.trim().is_empty() {
             return Err(InvalidSchema::new("the schema is empty"));
         }
-        let files::Compiled { file, encoded } = files::compile(text, imports)?;
+        let files::Compiled { file, encoded } = files::compile(text, imports, budget)?;
         let (layouts, outermost) = Layout::of_all(&file);
-        Ok(Self { file, encoded, layouts, outermost })
+        let oneofs = layouts.iter().flat_map(|layout| layout.descriptor.oneofs());
+        let widest_oneof = oneofs.map(|oneof| oneof.fields().len()).max().unwrap_or(0);
+        Ok(Self { file, encoded, layouts, outermost, widest_oneof })
     }
 
     /// A descriptor is stored as text, because that is what most clients ask for.
@@ -95,7 +102,9 @@ impl Protobuf {
     pub(crate) fn decode(&self, record: RecordType, value: &[u8]) -> Result<Vec<u8>, Misfit> {
         // The mapping would leave out unknown fields.
         self.check(record, value)?;
-        let message = DynamicMessage::decode(self.layouts[record.0].descriptor.clone(), value).map_err(Misfit::new)?;
+        let descriptor = &self.layouts[record.0].descriptor;
+        decode_cost::spend(Some(descriptor), &mut Input(value), 0, &Budget::new(DECODING_STEPS_MAX))?;
+        let message = DynamicMessage::decode(descriptor.clone(), value).map_err(Misfit::new)?;
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
         let mut json = serde_json::Serializer::with_formatter(BoundedJson(Vec::new()), OpenObjects(0));
         message.serialize_with_options(&mut json, &options).map_err(Misfit::new)?;

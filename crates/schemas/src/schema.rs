@@ -3,12 +3,14 @@
 use liftbridge_types::SchemaType;
 
 use crate::avro::Avro;
+use crate::budget::Budget;
 use crate::bundle::Bundle;
 use crate::comparison::Verdict;
 use crate::data_type::DataType;
 use crate::input::Input;
 use crate::json::JsonSchema;
 use crate::language::{Forms, RecordType};
+use crate::limits::{STORED_SCHEMA_STEPS_MAX, VALUE_STEPS_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
 use crate::protobuf::Protobuf;
 use crate::row::{Cell, RowRules};
@@ -16,6 +18,8 @@ use crate::row::{Cell, RowRules};
 /// An estimate of the memory for each byte of a schema's text, and for any schema.
 const MEMORY_PER_BYTE: usize = 12;
 const MEMORY_BYTES_MIN: usize = 16 * 1024;
+/// The steps to copy and parse one byte of a text.
+const STEPS_PER_BYTE: usize = 8;
 
 /// A schema with all that it refers to.
 #[derive(Debug)]
@@ -24,6 +28,9 @@ pub struct Schema {
     memory_bytes: usize,
     /// Whether the check of a short value can take long.
     pub(crate) is_costly: bool,
+    /// Whether encoding a short row can take long.
+    pub(crate) is_costly_to_encode: bool,
+    pub(crate) compile_steps: usize,
 }
 
 #[derive(Debug)]
@@ -39,20 +46,37 @@ impl Schema {
     /// # Errors
     /// When it is invalid, or exceeds a limit.
     pub fn compile(bundle: &Bundle) -> Result<Self, InvalidSchema> {
-        let (text, imports) = (&bundle.own().text, bundle.imports()?);
+        Self::compile_within(bundle, STORED_SCHEMA_STEPS_MAX)
+    }
+
+    pub(crate) fn compile_within(bundle: &Bundle, steps_max: usize) -> Result<Self, InvalidSchema> {
+        let text = &bundle.own().text;
+        let imports = bundle.imports()?;
+        let budget = Budget::new(steps_max);
+        // The bundle counts a reference once, but it is compiled for each of its names.
+        budget.spend(STEPS_PER_BYTE * text.len())?;
+        imports.iter().try_for_each(|import| budget.spend(STEPS_PER_BYTE * import.text.len()))?;
         let language = match bundle.own().schema_type {
-            SchemaType::Protobuf => Language::Protobuf(Protobuf::compile(text, &imports)?),
-            SchemaType::Json => Language::Json(Box::new(JsonSchema::compile(text, &imports)?)),
-            _ => Language::Avro(Avro::compile(text, &imports)?),
+            SchemaType::Protobuf => Language::Protobuf(Protobuf::compile(text, &imports, &budget)?),
+            SchemaType::Json => Language::Json(Box::new(JsonSchema::compile(text, &imports, &budget)?)),
+            _ => Language::Avro(Avro::compile(text, &imports, &budget)?),
         };
         let (is_costly, pattern_bytes) = match &language {
             Language::Avro(avro) => (avro.is_costly(), 0),
             Language::Protobuf(_) => (false, 0),
-            Language::Json(json) => (json.is_costly, json.pattern_bytes),
+            Language::Json(json) => (json.is_costly(), json.pattern_bytes),
         };
+        let is_costly_to_encode = is_costly
+            || match &language {
+                Language::Avro(avro) => avro.is_costly_to_encode(),
+                Language::Protobuf(file) => file.is_costly_to_encode(),
+                Language::Json(_) => false,
+            };
         Ok(Self {
             language,
             is_costly,
+            is_costly_to_encode,
+            compile_steps: budget.spent(),
             memory_bytes: MEMORY_BYTES_MIN + MEMORY_PER_BYTE * bundle.bytes() + pattern_bytes,
         })
     }
@@ -86,11 +110,15 @@ impl Schema {
     }
 
     /// Whether it reads all values of `writer`. `is_lenient` lets a JSON Schema add properties to an open object.
-    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
+    /// The work is counted in `total`.
+    pub(crate) fn compare(&self, writer: &Self, is_lenient: bool, total: &Budget) -> Verdict {
         match (&self.language, &writer.language) {
-            (Language::Avro(reader), Language::Avro(writer)) => reader.reads(writer),
-            (Language::Protobuf(reader), Language::Protobuf(writer)) => Ok(reader.reads(writer)),
-            (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, is_lenient),
+            (Language::Avro(reader), Language::Avro(writer)) => reader.reads(writer, total),
+            (Language::Protobuf(reader), Language::Protobuf(writer)) => {
+                total.count(self.compile_steps / 32);
+                Ok(reader.reads(writer))
+            }
+            (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, is_lenient, total),
             _ => Ok(Err(Misfit::expected(self.schema_type().name(), writer.schema_type().name()))),
         }
     }
@@ -176,12 +204,16 @@ impl Schema {
     /// # Errors
     /// When the row does not fit, or one of its values would change.
     pub fn encode(&self, record: RecordType, row: &str, rules: RowRules, value: &mut Vec<u8>) -> Result<(), Misfit> {
-        let is_field = |name: &str| matches!(&self.language, Language::Json(json) if json.has_property(name));
+        if let Language::Protobuf(file) = &self.language {
+            file.admit_row(row)?;
+        }
+        let budget = Budget::new(VALUE_STEPS_MAX);
+        let is_field = |name: &str| matches!(&self.language, Language::Json(json) if json.has_property(name, &budget));
         let row = if rules.is_csv { Cell::parse(row)?.nested(&is_field)? } else { Cell::parse(row)? };
         match &self.language {
-            Language::Avro(avro) => avro.encode(&row, rules, value),
+            Language::Avro(avro) => avro.encode(&row, rules, &budget, value),
             Language::Protobuf(file) => file.encode(record, &row, rules, value),
-            Language::Json(json) => json.encode(&row, rules, value),
+            Language::Json(json) => json.encode(&row, rules, &budget, value),
         }
     }
 }

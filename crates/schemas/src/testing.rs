@@ -8,6 +8,8 @@ use liftbridge_types::{SchemaDefinition, SchemaReference, SchemaType, SubjectVer
 use proptest::prelude::*;
 use proptest::sample::Index;
 
+use crate::budget::Budget;
+use crate::comparison::Verdict;
 use crate::language::Forms;
 use crate::{Bundle, InvalidSchema, Misfit, RowRules, Schema};
 
@@ -15,6 +17,12 @@ pub(crate) const JSON: RowRules = RowRules { is_csv: false, decimal_sign: None, 
 pub(crate) const CSV: RowRules = RowRules { is_csv: true, decimal_sign: Some(b'.'), drops_extra: false };
 /// The verdict of a table for something that fits. Any other verdict is a part of the refusal.
 pub(crate) const FITS: &str = "";
+
+impl Schema {
+    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
+        self.compare(writer, is_lenient, &Budget::new(usize::MAX))
+    }
+}
 
 pub(crate) fn quoted(text: &str) -> String {
     text.replace('\'', "\"")
@@ -113,6 +121,11 @@ pub(crate) fn nested(before: &str, innermost: &str, after: &str, depth: usize) -
 
 pub(crate) fn joined(count: usize, separator: &str, item: impl Fn(usize) -> String) -> String {
     Vec::from_iter((0..count).map(item)).join(separator)
+}
+
+/// An array of JSON with so many copies of an item.
+pub(crate) fn list(count: usize, item: &str) -> String {
+    format!("[{}]", vec![item; count].join(","))
 }
 
 /// The bytes with a few of them changed, added, removed or cut off.

@@ -1,6 +1,7 @@
 //! Whether one Avro schema reads all values of another, by the specification's rules of resolution.
 
 use super::{Avro, Record, Shape, Type, TypeId};
+use crate::budget::Budget;
 use crate::comparison::{Comparison, Verdict};
 use crate::misfit::Misfit;
 
@@ -11,8 +12,8 @@ struct Sides<'a> {
 }
 
 impl Avro {
-    pub(crate) fn reads(&self, writer: &Self) -> Verdict {
-        Comparison::run(|memory| Sides { reader: self, writer }.reads(self.root, writer.root, memory))
+    pub(crate) fn reads(&self, writer: &Self, total: &Budget) -> Verdict {
+        Comparison::run(total, |memory| Sides { reader: self, writer }.reads(self.root, writer.root, memory))
     }
 }
 
@@ -24,6 +25,7 @@ impl Sides<'_> {
     fn compare(self, reader_id: TypeId, writer_id: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
         use Shape as S;
         let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
+        memory.steps(name_steps(&reader.name, &reader.aliases))?;
         match (&reader.shape, &writer.shape) {
             (_, S::Union(branches)) => branches.iter().try_for_each(|it| self.reads(reader_id, *it, memory)),
             (S::Union(branches), _) => self.some_branch_reads(branches, writer_id, memory),
@@ -41,7 +43,7 @@ impl Sides<'_> {
             },
             (S::Enum(own), S::Enum(other)) if reader.stands_for(writer) => {
                 for symbol in other.names.iter().filter(|_| !own.has_default) {
-                    memory.step()?;
+                    memory.steps(1 + name_steps(symbol, &[]))?;
                     if !own.positions.contains_key(symbol) {
                         return Err(Misfit::new(format_args!("the enum lacks `{symbol}`, and has no default")));
                     }
@@ -57,8 +59,9 @@ impl Sides<'_> {
         let (writer, mut nearest) = (&self.writer.types[writer_id], None);
         for branch in branches {
             let Err(misfit) = self.reads(*branch, writer_id, memory) else { return Ok(()) };
-            memory.step()?;
-            if self.reader.types[*branch].stands_for(writer) {
+            let reader = &self.reader.types[*branch];
+            memory.steps(1 + name_steps(&reader.name, &reader.aliases))?;
+            if reader.stands_for(writer) {
                 nearest = Some(misfit);
             }
         }
@@ -67,7 +70,7 @@ impl Sides<'_> {
 
     fn fields_read(self, reader: &Record, writer: &Record, memory: &mut Comparison) -> Result<(), Misfit> {
         for field in &reader.fields {
-            memory.step()?;
+            memory.steps(1 + name_steps(&field.name, &field.aliases))?;
             let written = std::iter::once(&field.name).chain(&field.aliases).find_map(|it| writer.positions.get(it));
             let verdict = match written {
                 Some(position) => self.reads(field.type_id, writer.fields[*position].type_id, memory),
@@ -85,4 +88,9 @@ impl Type {
     fn stands_for(&self, writer: &Self) -> bool {
         self.name.rsplit('.').next() == writer.name.rsplit('.').next() || self.aliases.contains(&writer.name)
     }
+}
+
+/// The further steps to compare a long name, or one with many aliases.
+fn name_steps(name: &str, aliases: &[String]) -> usize {
+    aliases.len() / 4 + (name.len() + aliases.iter().map(String::len).sum::<usize>()) / 512
 }

@@ -21,7 +21,7 @@ impl Avro {
     }
 
     fn write(&self, id: TypeId, input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
-        let Type { shape, logical, .. } = &self.types[id];
+        let Type { shape, logical, wrapped, .. } = &self.types[id];
         match shape {
             Shape::Null => json.extend_from_slice(b"null"),
             Shape::Boolean => write_json(&boolean(input)?, json),
@@ -33,7 +33,7 @@ impl Avro {
             Shape::Fixed(size) => write_bytes(input.take(*size)?, *logical, json)?,
             Shape::String => write_json(string(input)?, json),
             Shape::Enum(symbols) => write_json(choice(input, &symbols.names, "symbol")?, json),
-            Shape::Union(branches) => self.write_branch(branches, input, json)?,
+            Shape::Union(branches) => self.write_branch(branches, wrapped, input, json)?,
             Shape::Array(item) => {
                 json.push(b'[');
                 blocks(input, |input, _| {
@@ -63,16 +63,16 @@ impl Avro {
     }
 
     /// A value that another branch could take is wrapped in the name of its own, as in `{"long":1}`.
-    fn write_branch(&self, branches: &[TypeId], input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    fn write_branch(
+        &self,
+        branches: &[TypeId],
+        wrapped: &[bool],
+        input: &mut Input<'_>,
+        json: &mut Vec<u8>,
+    ) -> Result<(), Misfit> {
+        let is_ambiguous = *choice(&mut Input(input.0), wrapped, "branch")?;
         let id = *choice(input, branches, "branch")?;
         let own = &self.types[id];
-        let is_ambiguous = match own.shape {
-            Shape::Null => false,
-            Shape::Record(_) | Shape::Map(_) => {
-                branches.iter().any(|it| *it != id && !matches!(self.types[*it].shape, Shape::Null))
-            }
-            _ => branches.iter().take_while(|it| **it != id).any(|it| self.types[*it].looks_like(own)),
-        };
         if !is_ambiguous {
             return self.write(id, input, json);
         }
@@ -84,17 +84,22 @@ impl Avro {
     }
 }
 
-impl Type {
-    /// Whether both can be a number in JSON, or both a string.
-    fn looks_like(&self, other: &Self) -> bool {
-        let is_number = |it: &Self| {
-            it.logical.is_some() || matches!(it.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double)
-        };
-        let is_text = |it: &Self| {
-            it.logical.is_some() || matches!(it.shape, Shape::Bytes | Shape::Fixed(_) | Shape::String | Shape::Enum(_))
-        };
-        is_number(self) && is_number(other) || is_text(self) && is_text(other)
-    }
+/// For each branch of a union, whether another branch could take its JSON.
+pub(super) fn wrapped_branches(types: &[Type], branches: &[TypeId]) -> Vec<bool> {
+    let all = || branches.iter().map(|id| &types[*id]);
+    let is_number =
+        |it: &Type| it.logical.is_some() || matches!(it.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double);
+    let is_text = |it: &Type| {
+        it.logical.is_some() || matches!(it.shape, Shape::Bytes | Shape::Fixed(_) | Shape::String | Shape::Enum(_))
+    };
+    let first_number = all().position(is_number);
+    let first_text = all().position(is_text);
+    let has_several = all().filter(|it| !matches!(it.shape, Shape::Null)).count() > 1;
+    let is_wrapped = |(position, own): (usize, &Type)| match own.shape {
+        Shape::Record(_) | Shape::Map(_) => has_several,
+        _ => is_number(own) && first_number != Some(position) || is_text(own) && first_text != Some(position),
+    };
+    all().enumerate().map(is_wrapped).collect()
 }
 
 fn write_integer(number: i64, logical: Option<Logical>, json: &mut Vec<u8>) {

@@ -1,16 +1,21 @@
 //! Writes a row as Avro's bytes.
 
 use super::{Avro, Field, Logical, Record, Shape, Type, TypeId};
+use crate::budget::Budget;
 use crate::input::{Items, write_count, write_zigzag};
-use crate::limits::JSON_BYTES_MAX;
+use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::misfit::Misfit;
 use crate::numbers::{Whole, float, integer, out_of_range};
 use crate::row::{Cell, Member, RowRules, given_twice};
+
+/// A refusal is cut before it has named so many branches.
+const NAMED_BRANCHES_MAX: usize = 128;
 
 struct Writer<'a> {
     avro: &'a Avro,
     bytes: &'a mut Vec<u8>,
     items: Items,
+    budget: &'a Budget,
 }
 
 /// Where a value comes from.
@@ -29,14 +34,25 @@ impl Source {
 }
 
 impl Avro {
-    pub(crate) fn encode(&self, row: &Cell<'_>, rules: RowRules, bytes: &mut Vec<u8>) -> Result<(), Misfit> {
-        Writer { avro: self, bytes, items: Items::default() }.any(self.root, row, Source { rules, ..Source::default() })
+    pub(crate) fn encode(
+        &self,
+        row: &Cell<'_>,
+        rules: RowRules,
+        budget: &Budget,
+        bytes: &mut Vec<u8>,
+    ) -> Result<(), Misfit> {
+        let mut writer = Writer { avro: self, bytes, items: Items::default(), budget };
+        let written = writer.any(self.root, row, Source { rules, ..Source::default() });
+        // A union or a default may have given another reason for the failure.
+        budget.check()?;
+        written
     }
 }
 
 impl Writer<'_> {
     fn any(&mut self, id: TypeId, cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
         self.items.count(source.depth)?;
+        self.budget.spend(reading_steps(cell, source.rules))?;
         if self.bytes.len() > JSON_BYTES_MAX {
             return Err(Misfit::new("with its defaults the value is too large"));
         }
@@ -110,6 +126,7 @@ impl Writer<'_> {
 
     /// Takes the branch that the value is wrapped in, or else the first one that fits.
     fn union(&mut self, branches: &[TypeId], cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+        self.budget.spend(branches.len() / 2)?;
         let types = &self.avro.types;
         let is_null = |id: &TypeId| matches!(types[*id].shape, Shape::Null);
         let wrapped = match cell {
@@ -127,14 +144,14 @@ impl Writer<'_> {
                 writer.any(branches[position], cell, source)
             });
             let Err(misfit) = written else { return Ok(()) };
-            if self.items.are_too_many() {
+            if self.items.are_too_many() || self.budget.check().is_err() {
                 return Err(misfit);
             }
             first.get_or_insert(misfit);
             tried_count += 1;
         }
         Err(first.filter(|_| tried_count == 1 || wrapped.is_some()).unwrap_or_else(|| {
-            let names = Vec::from_iter(branches.iter().map(|id| types[*id].name.as_str()));
+            let names = Vec::from_iter(branches.iter().take(NAMED_BRANCHES_MAX).map(|id| types[*id].name.as_str()));
             cell.is_not(format_args!("a value that fits {}", names.join(" or ")))
         }))
     }
@@ -142,10 +159,14 @@ impl Writer<'_> {
     /// Leaves no bytes if it fails.
     fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
         let before = self.bytes.len();
-        write(self).inspect_err(|_| self.bytes.truncate(before))
+        write(self).inspect_err(|misfit| {
+            self.budget.count(misfit.memory_bytes() / 8 + (self.bytes.len() - before) / 16);
+            self.bytes.truncate(before);
+        })
     }
 
     fn record(&mut self, record: &Record, members: &[Member<'_>], source: Source) -> Result<(), Misfit> {
+        self.budget.spend(record.fields.len() / 8)?;
         let mut cells = vec![None; record.fields.len()];
         for (index, Member { name, cell }) in members.iter().enumerate() {
             let is_in_order = record.fields.get(index).is_some_and(|field| field.name == *name);
@@ -165,7 +186,9 @@ impl Writer<'_> {
         let fits =
             |writer: &mut Self, cell: &Cell<'_>| writer.attempt(|it| it.any(field.type_id, cell, source)).is_ok();
         let default = |writer: &mut Self, reason: &str| {
-            let default = Cell::parse(field.default.as_deref().ok_or_else(|| Misfit::new(reason))?)?;
+            let text = field.default.as_deref().ok_or_else(|| Misfit::new(reason))?;
+            writer.budget.spend(parsing_steps(text))?;
+            let default = Cell::parse(text)?;
             let inner = Source { is_default: true, depth: source.depth, ..Source::default() };
             let written = writer.any(field.type_id, &default, inner);
             if source.is_default {
@@ -186,6 +209,30 @@ impl Writer<'_> {
             Some(cell) => self.any(field.type_id, cell, source),
         }
     }
+}
+
+/// The steps to try one type for a cell. A union reads the cell again for each branch.
+#[inline]
+fn reading_steps(cell: &Cell<'_>, rules: RowRules) -> usize {
+    match cell {
+        Cell::Text(text) if rules.is_csv && text.starts_with(['[', '{']) => parsing_steps(text),
+        Cell::Text(text) => text.len() / 8,
+        Cell::Number(digits) => digits.len() / 8,
+        Cell::Object(members) => {
+            // The search for blank columns also reads the inner objects.
+            let inner = |cell: &Cell<'_>| {
+                if rules.is_csv && matches!(cell, Cell::Object(_)) { reading_steps(cell, rules) } else { 0 }
+            };
+            members.iter().map(|it| 1 + it.name.len() / 64 + inner(&it.cell)).sum()
+        }
+        Cell::Null | Cell::Flag(_) | Cell::List(_) => 0,
+    }
+}
+
+/// [`Cell::parse`] reads a text again for each level of its nesting.
+fn parsing_steps(json: &str) -> usize {
+    let depth_max = json.bytes().filter(|byte| matches!(byte, b'[' | b'{')).take(DEPTH_MAX).count();
+    json.len() * (1 + depth_max / 8)
 }
 
 /// An integer. A time may be text, or the stored number.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::{Avro, Field, Logical, Record, Shape, Symbols, Type, TypeId};
+use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::limits::DEPTH_MAX;
 use crate::misfit::{InvalidSchema, Misfit};
@@ -17,8 +18,8 @@ type Object = Map<String, Value>;
 /// Each named type holds a copy of its namespace.
 const FULL_NAME_BYTES_MAX: usize = 1024;
 
-#[derive(Default)]
-struct Parser {
+struct Parser<'a> {
+    budget: &'a Budget,
     types: Vec<Type>,
     named: BTreeMap<String, TypeId>,
     /// How many types the imports have.
@@ -34,8 +35,9 @@ struct Scope<'a> {
 }
 
 impl Avro {
-    pub(crate) fn compile(text: &str, imports: &[Import<'_>]) -> Result<Self, InvalidSchema> {
-        let mut parser = Parser::default();
+    pub(crate) fn compile(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
+        let mut parser =
+            Parser { budget, types: Vec::new(), named: BTreeMap::new(), imported_count: 0, text: Vec::new() };
         for Import { name, text } in imports {
             parser.document(text).map_err(|it| InvalidSchema::new(it.under(format_args!("the reference `{name}`"))))?;
         }
@@ -44,19 +46,20 @@ impl Avro {
     }
 }
 
-impl Parser {
+impl Parser<'_> {
     fn document(&mut self, text: &str) -> Result<TypeId, Misfit> {
         (self.text, self.imported_count) = (Vec::new(), self.types.len());
         self.any(&serde_json::from_str(text).map_err(Misfit::no_json)?, Scope::default())
     }
 
     fn add(&mut self, shape: Shape, name: &str) -> TypeId {
-        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None });
+        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None, wrapped: Vec::new() });
         self.types.len() - 1
     }
 
     fn any(&mut self, json: &Value, scope: Scope<'_>) -> Result<TypeId, Misfit> {
         let scope = Scope { depth: scope.depth + 1, ..scope };
+        self.budget.spend(size_of::<Type>() + scope.namespace.len())?;
         match json {
             _ if scope.depth > DEPTH_MAX => Err(Misfit::too_deep()),
             Value::String(name) => self.by_name(name, scope),
@@ -101,7 +104,10 @@ impl Parser {
             ids.push(id);
         }
         self.text.push(b']');
-        Ok(self.add(Shape::Union(ids), "union"))
+        let wrapped = super::decode::wrapped_branches(&self.types, &ids);
+        let id = self.add(Shape::Union(ids), "union");
+        self.types[id].wrapped = wrapped;
+        Ok(id)
     }
 
     fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {
@@ -149,7 +155,9 @@ impl Parser {
         // A record's fields may name the record, so it has its place first.
         let id = self.add(Shape::Record(Record::default()), &name);
         self.named.insert(name.clone(), id);
-        self.types[id].aliases = texts(object, "aliases")?.iter().map(|it| full_name(it, namespace)).collect();
+        let aliases = texts(object, "aliases")?;
+        self.budget.spend((aliases.len() + 1) * (size_of::<String>() + 2 * name.len()))?;
+        self.types[id].aliases = aliases.iter().map(|it| full_name(it, namespace)).collect();
         self.member("name", short);
         if namespace != scope.namespace {
             self.member("namespace", namespace);

@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use super::JsonSchema;
 use super::documents::Node;
+use super::size::{reading_steps, text_bytes};
 use super::types::{Types, values_of};
+use crate::budget::Budget;
 use crate::comparison::{Comparison, Verdict};
 use crate::misfit::Misfit;
 
@@ -48,8 +50,10 @@ struct Rules {
 }
 
 impl JsonSchema {
-    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
-        Comparison::run(|memory| Rules { is_lenient }.reads(self.documents.root(), writer.documents.root(), memory))
+    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool, total: &Budget) -> Verdict {
+        Comparison::run(total, |memory| {
+            Rules { is_lenient }.reads(self.documents.root(), writer.documents.root(), memory)
+        })
     }
 }
 
@@ -72,7 +76,7 @@ impl<'a> Written<'a> {
 
 impl Rules {
     fn reads(self, reader: Node<'_>, writer: Node<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
-        let whole = |memory: &mut _| self.reads_branches(reader, writer.parts(), 0, memory);
+        let whole = |memory: &mut _| self.reads_branches(reader, parts_of(writer, memory)?, 0, memory);
         memory.once([reader.address(), writer.address()], whole)
     }
 
@@ -84,19 +88,21 @@ impl Rules {
         first: usize,
         memory: &mut Comparison,
     ) -> Result<(), Misfit> {
-        parts.iter().try_for_each(|_| memory.step())?;
+        parts.iter().try_for_each(|part| memory.steps(part.lookup_steps() / 32))?;
+        memory.steps(parts.len())?;
         let choice = (first..parts.len()).find_map(|at| Some((at, parts[at].get("anyOf").or(parts[at].get("oneOf"))?)));
         let Some((at, branches)) = choice else {
             return self.reads_branch(reader, &Written { types: Types::of(&parts), parts }, memory);
         };
         branches.each().try_for_each(|branch| {
-            memory
-                .deeper(|memory| self.reads_branches(reader, [parts.clone(), branch.parts()].concat(), at + 1, memory))
+            memory.deeper(|memory| {
+                self.reads_branches(reader, [parts.clone(), parts_of(branch, memory)?].concat(), at + 1, memory)
+            })
         })
     }
 
     fn reads_branch(self, reader: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
-        for part in reader.parts().into_iter().filter(|_| written.types != Types::NONE) {
+        for part in parts_of(reader, memory)?.into_iter().filter(|_| written.types != Types::NONE) {
             if *part.value == false {
                 return Err(Misfit::new("it is not allowed any more"));
             }
@@ -127,9 +133,11 @@ impl Rules {
                 None => true,
             },
             "enum" | "const" => {
+                for values in written.parts.iter().chain([&part]).filter_map(|it| values_of(*it)) {
+                    memory.steps(values.iter().map(reading_steps).sum::<usize>() / 2)?;
+                }
                 let allowed =
                     std::collections::BTreeSet::from_iter(values_of(part).into_iter().flatten().map(Value::to_string));
-                allowed.iter().try_for_each(|_| memory.step())?;
                 let mut lists = written.parts.iter().filter_map(|it| values_of(*it));
                 lists.any(|values| values.iter().all(|it| allowed.contains(&it.to_string())))
             }
@@ -153,6 +161,7 @@ impl Rules {
 
     fn properties_follow(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
         for (name, reader) in own.members() {
+            memory.steps(written.parts.len() * (1 + name.len() / 256) / 4)?;
             let is_added_to_open = written.all("properties").all(|it| it.get(name).is_none())
                 && written.all("additionalProperties").all(|it| *it.value == true);
             let verdict = written.in_some_part(&["properties", "additionalProperties"], |part| {
@@ -160,6 +169,7 @@ impl Rules {
                     return self.reads(reader, named, memory);
                 }
                 for (pattern, writer) in part.get("patternProperties").into_iter().flat_map(Node::members) {
+                    memory.steps(pattern.len() / 256)?;
                     if may_match(pattern, name) { self.reads(reader, writer, memory) } else { memory.step() }?;
                 }
                 self.reads(reader, additional(part), memory)
@@ -188,7 +198,7 @@ impl Rules {
         written.in_some_part(&["additionalProperties"], |other| {
             for keyword in ["properties", "patternProperties"] {
                 for (name, writer) in other.get(keyword).into_iter().flat_map(Node::members) {
-                    memory.step()?;
+                    memory.steps(1 + name.len() / 256)?;
                     if part.value[keyword].get(name).is_none() {
                         self.reads(own, writer, memory).map_err(|it| it.within(name))?;
                     }
@@ -213,7 +223,7 @@ impl Rules {
             let mut verdict = Err(Misfit::new(format_args!("no branch takes the type `{name}`")));
             for branch in own.each() {
                 memory.step()?;
-                if verdict.is_err() && Types::of(&branch.parts()).meets(types) {
+                if verdict.is_err() && Types::of(&parts_of(branch, memory)?).meets(types) {
                     verdict = memory.deeper(|memory| self.reads_branch(branch, &of_type, memory));
                 }
             }
@@ -229,6 +239,9 @@ impl Rules {
     }
 
     fn have_same_content(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
+        if memory.steps((own.lookup_steps() + other.lookup_steps()) / 32 + text_bytes(own.value) / 256).is_err() {
+            return false;
+        }
         let targets_agree = match (own.target(), other.target()) {
             (Some(own), Some(other)) => self.reads(own, other, memory).and(self.reads(other, own, memory)).is_ok(),
             (own, other) => own.is_none() && other.is_none(),
@@ -244,6 +257,12 @@ impl Rules {
                 (one, two) => one == two,
             }
     }
+}
+
+fn parts_of<'a>(schema: Node<'a>, memory: &mut Comparison) -> Result<Vec<Node<'a>>, Misfit> {
+    let parts = schema.parts(|steps| memory.steps(steps / 32))?;
+    memory.steps(parts.len() / 2)?;
+    Ok(parts)
 }
 
 /// The schema of the properties that an object does not name.
@@ -289,6 +308,7 @@ fn requires_no_more(
     written: &Written<'_>,
     memory: &mut Comparison,
 ) -> Result<(), Misfit> {
+    written.all("required").chain([own]).try_for_each(|names| memory.steps(reading_steps(names.value) / 4))?;
     let names = written.all("required").flat_map(Node::each).filter_map(|name| name.value.as_str());
     let required = std::collections::BTreeSet::from_iter(names);
     for name in own.each().filter_map(|name| name.value.as_str()) {

@@ -8,6 +8,8 @@ use jsonschema::{Retrieve, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
+use super::compile_cost;
+use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::limits::DEPTH_MAX;
 use crate::misfit::{InvalidSchema, Misfit};
@@ -29,6 +31,8 @@ struct Document {
     value: Value,
     /// JSON pointers, by `$id` and by `#` with an anchor.
     named: BTreeMap<String, String>,
+    /// The bytes of the longest one.
+    pointer_bytes_max: usize,
 }
 
 /// The subschemas that apply to one value: how many there are, and their longest chain.
@@ -48,16 +52,23 @@ pub(super) struct Node<'a> {
 
 impl Documents {
     /// Also returns the most subschemas that apply to one value.
-    pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, Applied), InvalidSchema> {
+    pub(super) fn parse(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<(Self, Applied), InvalidSchema> {
         let parse = |Import { name, text }| {
             let (value, mut named) = (serde_json::from_str(text).map_err(Misfit::no_json)?, BTreeMap::new());
+            compile_cost::spend_on_text(&value, name.len(), budget)?;
             find_names(&value, &mut Vec::new(), &mut named)?;
-            Ok::<_, Misfit>(Document { name: name.trim_start_matches("./").to_owned(), value, named })
+            let pointer_bytes_max = named.values().map(String::len).max().unwrap_or(0);
+            Ok::<_, Misfit>(Document {
+                name: name.trim_start_matches("./").to_owned(),
+                value,
+                named,
+                pointer_bytes_max,
+            })
         };
         let all = std::iter::once(Import { name: "", text }).chain(imports.iter().copied());
         let documents = Self(all.map(parse).collect::<Result<_, _>>().map_err(InvalidSchema::new)?);
         let mut counts = BTreeMap::new();
-        documents.roots().try_for_each(|root| root.check_all_applied(&mut counts))?;
+        documents.roots().try_for_each(|root| root.check_all_applied(&mut counts, budget))?;
         let most = |of: fn(&Applied) -> usize| counts.values().map(of).max().unwrap_or(1);
         Ok((documents, Applied { count: most(|it| it.count), height: most(|it| it.height) }))
     }
@@ -126,23 +137,38 @@ impl<'a> Node<'a> {
         Some(Self { document, value: document.value.pointer(&pointer)?, ..self })
     }
 
+    /// The steps to find its target and its types.
+    pub(super) fn lookup_steps(self) -> usize {
+        let reference = self.value.get("$ref").and_then(Value::as_str).map_or(0, |text| {
+            let searched = if text.starts_with('#') { std::slice::from_ref(self.document) } else { &self.documents.0 };
+            16 + text.len() / 4 + searched.iter().map(|it| 1 + it.pointer_bytes_max / 4).sum::<usize>()
+        });
+        let count = |keyword| self.value.get(keyword).and_then(Value::as_array).map_or(0, Vec::len);
+        8 + reference + count("enum") / 8 + count("type")
+    }
+
     /// Itself, and the schemas that its values must fit too, by `$ref` and `allOf`.
-    pub(super) fn parts(self) -> Vec<Self> {
-        let (mut parts, mut next) = (vec![self], 0);
+    /// `pay` gets the steps for each of them.
+    pub(super) fn parts<E>(self, mut pay: impl FnMut(usize) -> Result<(), E>) -> Result<Vec<Self>, E> {
+        let mut parts = vec![self];
+        let mut next = 0;
         while let Some(part) = parts.get(next).copied() {
+            pay(part.lookup_steps())?;
             parts.extend(part.target().into_iter().chain(part.get("allOf").into_iter().flat_map(Self::each)));
             next += 1;
         }
-        parts
+        Ok(parts)
     }
 
     /// Refuses a schema whose check of one value would not end, or would take too long.
-    fn check_all_applied(self, counts: &mut BTreeMap<usize, Applied>) -> Result<(), InvalidSchema> {
-        if self.measure(0, counts).is_none() {
+    fn check_all_applied(self, counts: &mut BTreeMap<usize, Applied>, budget: &Budget) -> Result<(), InvalidSchema> {
+        let applied = self.measure(0, counts, budget);
+        budget.check()?;
+        if applied.is_none() {
             return Err(InvalidSchema::new("a `$ref` leads back to itself, or through too many other schemas"));
         }
         let items = self.value.as_array().into_iter().flatten().map(|item| self.within(item));
-        self.members().map(|(_, node)| node).chain(items).try_for_each(|node| node.check_all_applied(counts))
+        self.members().map(|(_, node)| node).chain(items).try_for_each(|node| node.check_all_applied(counts, budget))
     }
 
     /// The subschemas for the value itself.
@@ -153,13 +179,17 @@ impl<'a> Node<'a> {
     }
 
     /// `None` if it exceeds a limit.
-    fn measure(self, depth: usize, counts: &mut BTreeMap<usize, Applied>) -> Option<Applied> {
+    fn measure(self, depth: usize, counts: &mut BTreeMap<usize, Applied>, budget: &Budget) -> Option<Applied> {
         if let Some(known) = counts.get(&self.address()) {
             return Some(*known);
         }
+        if self.get("$ref").is_some() {
+            // The later passes over the documents look up the target again.
+            budget.spend(4 * self.lookup_steps()).ok()?;
+        }
         let mut own = Applied { count: 1, height: 1 };
         for node in self.in_place() {
-            let inner = node.measure(Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?, counts)?;
+            let inner = node.measure(Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?, counts, budget)?;
             own = Applied { count: own.count + inner.count, height: own.height.max(inner.height + 1) };
             if own.count > APPLIED_MAX || own.height > DEPTH_MAX {
                 return None;

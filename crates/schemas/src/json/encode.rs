@@ -4,22 +4,31 @@ use serde_json::Value;
 
 use super::JsonSchema;
 use super::place::Place;
+use super::size::copy_bytes;
 use super::types::Types;
+use crate::budget::Budget;
 use crate::misfit::Misfit;
 use crate::numbers::{Whole, not_a_number};
 use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
 
 impl JsonSchema {
-    pub(crate) fn has_property(&self, name: &str) -> bool {
-        !Place::of([self.documents.root()]).property(name).nodes.is_empty()
+    pub(crate) fn has_property(&self, name: &str, budget: &Budget) -> bool {
+        !Place::of([self.documents.root()], budget).property(name).nodes.is_empty()
     }
 
-    pub(crate) fn encode(&self, row: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    pub(crate) fn encode(
+        &self,
+        row: &Cell<'_>,
+        rules: RowRules,
+        budget: &Budget,
+        json: &mut Vec<u8>,
+    ) -> Result<(), Misfit> {
         let start = json.len();
         match rules.is_csv || rules.drops_extra {
-            true => Place::of([self.documents.root()]).write(row, rules, json)?,
+            true => Place::of([self.documents.root()], budget).write(row, rules, json)?,
             false => row.write(json),
         }
+        budget.check()?;
         self.check(&json[start..])
     }
 }
@@ -56,6 +65,7 @@ impl Place<'_> {
         json.push(b'{');
         for Member { name, cell } in members {
             let place = self.property(name);
+            self.budget.check()?;
             if is_closed && place.nodes.is_empty() {
                 rules.extra(name)?;
                 continue;
@@ -68,6 +78,8 @@ impl Place<'_> {
                 place.types.meets(Types::NULL).then_some(&Value::Null).or(place.keyword("default"))
             {
                 write_name(name, json);
+                // The check parses each copy of a default.
+                self.budget.spend(copy_bytes(value))?;
                 write_json(value, json);
             }
         }

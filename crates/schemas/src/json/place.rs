@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::documents::Node;
 use super::types::Types;
+use crate::budget::Budget;
 use crate::data_type::{DataType, TypeWalk};
 
 /// What a schema says about one value.
@@ -13,35 +14,42 @@ pub(super) struct Place<'a> {
     /// All schemas that may apply to it.
     pub(super) nodes: Vec<Node<'a>>,
     pub(super) types: Types,
+    /// When it is exhausted, each further place says nothing about its value.
+    pub(super) budget: &'a Budget,
 }
 
 impl<'a> Place<'a> {
-    pub(super) fn of(schemas: impl IntoIterator<Item = Node<'a>>) -> Self {
-        let mut place = Self { nodes: Vec::new(), types: Types::NONE };
+    pub(super) fn of(schemas: impl IntoIterator<Item = Node<'a>>, budget: &'a Budget) -> Self {
+        let mut place = Self { nodes: Vec::new(), types: Types::NONE, budget };
         for schema in schemas {
-            let parts = schema.parts();
+            let Ok(parts) = schema.parts(|steps| budget.spend(steps)) else { break };
             let choices = parts.iter().filter_map(|part| part.get("anyOf").or(part.get("oneOf")));
-            let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)));
+            let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)), budget);
             place.types = place.types.or(Types::of(&parts).and(chosen.types));
             place.nodes.extend(parts.into_iter().chain(chosen.nodes));
         }
         // Otherwise two branches with the same `$ref` would double the nodes at each level of a row.
+        budget.count(4 * place.nodes.len());
         let mut seen = BTreeSet::new();
         place.nodes.retain(|node| seen.insert(node.address()));
         if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
     }
 
+    fn paid_nodes(&self) -> impl Iterator<Item = &Node<'a>> {
+        self.nodes.iter().take_while(|_| self.budget.spend(2).is_ok())
+    }
+
     pub(super) fn property(&self, name: &str) -> Self {
-        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("properties")?.get(name))))
+        Self::of(Vec::from_iter(self.paid_nodes().filter_map(|node| node.get("properties")?.get(name))), self.budget)
     }
 
     pub(super) fn keyword(&self, keyword: &str) -> Option<&'a Value> {
-        self.nodes.iter().find_map(|node| node.value.get(keyword))
+        self.paid_nodes().find_map(|node| node.value.get(keyword))
     }
 
     /// What it says about each item of an array.
     pub(super) fn item(&self) -> Self {
-        Self::of(Vec::from_iter(self.nodes.iter().filter_map(|node| node.get("items"))))
+        Self::of(Vec::from_iter(self.paid_nodes().filter_map(|node| node.get("items"))), self.budget)
     }
 
     /// The walk knows an object by its `properties`, because references to it have nodes of their own.

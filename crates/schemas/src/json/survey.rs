@@ -1,8 +1,17 @@
 //! What a schema may cost, judged by its text before it is compiled.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use serde_json::Value;
 
-use super::documents::Node;
+use super::compile_cost::repeats_work;
+use super::documents::{Applied, Node};
+use super::meter::Prices;
+use super::pattern::Pattern;
+use super::pattern_cost::PatternCost;
+use super::size::{children, copy_bytes};
+use crate::budget::Budget;
 use crate::misfit::InvalidSchema;
 
 /// The most patterns, the memory that they share, and the most for one of them.
@@ -11,14 +20,30 @@ const PATTERNS_BYTES_MAX: usize = 32 * 1024 * 1024;
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 /// An estimate for a pattern without classes of Unicode.
 const SIMPLE_PATTERN_BYTES: usize = 16 * 1024;
+/// A subschema with one of these keywords reads its value, or leads to a subschema that is counted by itself.
+const READING: [&str; 9] = ["type", "const", "enum", "properties", "required", "$ref", "allOf", "anyOf", "oneOf"];
 
 /// Counts over all documents. They err on the high side, because examples look like schemas.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     patterns: usize,
     unicode_patterns: usize,
-    /// Whether a pattern needs the engine that backtracks.
-    pub(super) backtracks: bool,
+    pattern_texts: BTreeSet<String>,
+    pub(super) by_text: BTreeMap<String, Arc<Pattern>>,
+    /// The patterns of each `patternProperties`.
+    name_patterns: Vec<Vec<String>>,
+    /// The subschemas in place that may not read their value, such as `true`.
+    blind: usize,
+    parses_strings: bool,
+    repeats_work: bool,
+    pub(super) id_bytes_max: usize,
+    /// The addresses of the subschemas that a `$ref` means.
+    targets: BTreeSet<usize>,
+    /// The memory of all those subschemas, and of all documents.
+    target_bytes: usize,
+    document_bytes: usize,
+    /// The documents, and the subschemas with an `$id`.
+    pub(super) resource_count: usize,
     references: usize,
     /// The references that `jsonschema` may follow to another place than we do.
     doubtful_references: usize,
@@ -31,12 +56,19 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn of<'a>(roots: impl Iterator<Item = Node<'a>>) -> Result<Self, InvalidSchema> {
+    pub(super) fn of<'a>(roots: impl Iterator<Item = Node<'a>>, budget: &Budget) -> Result<Self, InvalidSchema> {
         let mut survey = Self::default();
         roots.for_each(|root| survey.add(root, true));
         if survey.patterns > PATTERNS_MAX {
             return Err(InvalidSchema::new(format_args!("it has more than {PATTERNS_MAX} patterns")));
         }
+        let bytes_max = survey.pattern_bytes_max();
+        for text in std::mem::take(&mut survey.pattern_texts) {
+            let pattern = Pattern::new(&text, PatternCost::of(&text, bytes_max, budget)?, bytes_max);
+            survey.by_text.insert(text, Arc::new(pattern));
+        }
+        // For a target in a long chain, `jsonschema` copies the list of the targets that lead to it.
+        budget.spend(survey.targets.len().saturating_pow(2).saturating_mul(8))?;
         Ok(survey)
     }
 
@@ -50,7 +82,7 @@ impl Survey {
             let groups = pattern.split("(?").skip(1).filter(|rest| !rest.starts_with(':')).count();
             self.patterns += 1 + groups;
             self.unicode_patterns += usize::from(escapes(|letter| matches!(letter, b'p' | b'P')));
-            self.backtracks |= escapes(|letter| matches!(letter, b'1'..=b'9' | b'k' | b'b' | b'B')) || groups > 0;
+            self.pattern_texts.insert(pattern.to_owned());
         }
         let is_pointer =
             |reference: &str| reference.split_once('#').is_none_or(|(_, it)| it.is_empty() || it.starts_with('/'));
@@ -62,8 +94,59 @@ impl Survey {
         self.has_draft_4 |= text("$schema").is_some_and(|draft| draft.contains("draft-04"));
         let ids = [text("$id"), text("id").filter(|_| self.has_draft_4)];
         self.has_inner_id |= !is_root && ids.iter().flatten().any(|id| !id.starts_with('#'));
+        self.id_bytes_max = ids.iter().flatten().map(|id| id.len()).fold(self.id_bytes_max, usize::max);
+        self.resource_count += usize::from(is_root || ids.iter().flatten().any(|id| !id.starts_with('#')));
+        self.document_bytes += if is_root { copy_bytes(node.value) } else { 0 };
+        self.add_hidden_work(node);
         let items = node.value.as_array().into_iter().flatten().map(|item| node.within(item));
         node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner, false));
+    }
+
+    fn add_hidden_work(&mut self, node: Node<'_>) {
+        let Some(members) = node.value.as_object() else { return };
+        let says_something = |it: &Value| !it.is_array() && !it.is_object() || children(it).next().is_some();
+        let reads = |it: &Node<'_>| READING.iter().any(|keyword| it.value.get(keyword).is_some_and(says_something));
+        self.blind += node.in_place().filter(|it| !reads(it)).count();
+        self.parses_strings |= members.get("contentMediaType").is_some_and(|it| it == "application/json");
+        self.repeats_work |= repeats_work(members);
+        if let Some(target) = node.target()
+            && self.targets.insert(target.address())
+        {
+            self.target_bytes += copy_bytes(target.value);
+        }
+        let patterned = node.get("patternProperties");
+        self.name_patterns.extend(patterned.map(|it| it.members().map(|(text, _)| text.to_owned()).collect()));
+    }
+
+    /// Whether `jsonschema` may compile or copy a subschema of a single document more than once.
+    pub(super) fn may_compile_twice(&self) -> bool {
+        self.has_unknown_references() || self.repeats_work || self.target_bytes > 2 * self.document_bytes
+    }
+
+    /// Whether a pattern needs the engine that backtracks.
+    pub(super) fn backtracks(&self) -> bool {
+        self.by_text.values().any(|pattern| pattern.cost.backtracks)
+    }
+
+    pub(super) fn width(&self, pattern: &str) -> usize {
+        self.by_text.get(pattern).map_or(0, |pattern| pattern.cost.width)
+    }
+
+    pub(super) fn backtracking_name_patterns(&self) -> Vec<Arc<Pattern>> {
+        let texts = BTreeSet::from_iter(self.name_patterns.iter().flatten());
+        texts.into_iter().map(|text| &self.by_text[text]).filter(|it| it.cost.backtracks).cloned().collect()
+    }
+
+    pub(super) fn prices(&self, applied: Applied) -> Prices {
+        let widths = self.name_patterns.iter().map(|texts| texts.iter().map(|text| self.width(text)).sum());
+        let blind = if self.has_unknown_references() { self.blind } else { self.blind.min(applied.count) };
+        Prices {
+            read: applied.height / 8,
+            child: blind / 2,
+            name: self.name_patterns.iter().map(Vec::len).max().unwrap_or(0),
+            name_width: widths.max().unwrap_or(0),
+            string_byte: self.parses_strings.into(),
+        }
     }
 
     fn unknown_references(&self) -> usize {

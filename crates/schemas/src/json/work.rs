@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use super::documents::Node;
+use super::size::{children, copy_bytes, text_bytes};
 use crate::input::Items;
-use crate::limits::DEPTH_MAX;
+use crate::limits::{DEPTH_MAX, ITEMS_MAX};
 use crate::misfit::{InvalidSchema, Misfit};
 
 /// The most subschemas that a check may be within at once. Each takes some of the stack.
@@ -12,12 +13,37 @@ const OPEN_SCHEMAS_MAX: usize = 1000;
 /// The same for the search for the faulty field, which takes more, and the most subschemas that it may visit.
 const SEARCH_DEPTH_MAX: usize = 300;
 const SEARCH_STEPS_MAX: usize = 100_000;
+/// So much memory counts as one more step of that search.
+const STEP_BYTES: usize = 512;
 
 /// The deepest value for a schema in which so many subschemas for one value name each other in a row.
 pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
     let depth = Some((OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX)).filter(|depth| *depth > 0);
     depth
         .ok_or_else(|| InvalidSchema::new("too many references use an `$id`, an anchor or `$dynamicRef`: use pointers"))
+}
+
+/// Refuses a text with too many items before they take memory. An item follows a comma or an opening bracket.
+#[inline]
+pub(super) fn check_long_text(text: &[u8]) -> Result<(), Misfit> {
+    if text.len() <= 2 * ITEMS_MAX as usize {
+        return Ok(());
+    }
+    let mut items = Items::default();
+    let mut bytes = text.iter();
+    let mut is_in_string = false;
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'"' => is_in_string = !is_in_string,
+            b',' if !is_in_string => items.count(0)?,
+            b'[' | b'{' if !is_in_string && !matches!(bytes.as_slice().trim_ascii_start(), [b']' | b'}', ..]) => {
+                items.count(0)?
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Whether an object in this JSON has a name twice. Readers differ in the member that they take. A name that
@@ -68,19 +94,47 @@ pub(super) fn check_size(value: &Value, depth: usize, depth_max: usize, items: &
 /// Whether the faulty field can be found at a small cost. That search gathers the faults of all branches of an
 /// `anyOf`, so its work can double at each level of a value.
 pub(super) fn is_searchable(schema: Node<'_>, value: &Value) -> bool {
-    visit(schema, value, 0, &mut 0)
+    // Each fault has a copy of its path.
+    let mut steps = 0;
+    visit(schema, value, 0, &mut steps) && steps * (1 + path_bytes_max(value) / STEP_BYTES) <= SEARCH_STEPS_MAX
+}
+
+fn path_bytes_max(value: &Value) -> usize {
+    match value {
+        Value::Object(members) => members.iter().map(|(name, inner)| name.len() + path_bytes_max(inner)).max(),
+        _ => children(value).map(path_bytes_max).max(),
+    }
+    .unwrap_or(0)
+}
+
+/// The memory of the faults that one subschema can find. They have copies of parts of the schema and of the value.
+fn fault_bytes(schema: Node<'_>, value: &Value) -> usize {
+    let bytes = |(keyword, own): (&str, Node<'_>)| match keyword {
+        "required" => {
+            let is_missing = |name: &&Value| name.as_str().is_some_and(|name| value.get(name).is_none());
+            copy_bytes(own.value) / 2 + STEP_BYTES / 2 * children(own.value).filter(is_missing).count()
+        }
+        "dependencies" | "dependentRequired" => 8 * copy_bytes(own.value),
+        "not" | "const" => copy_bytes(own.value),
+        "pattern" | "uniqueItems" => text_bytes(own.value) + copy_bytes(value),
+        "additionalProperties" | "unevaluatedProperties" => text_bytes(value),
+        "unevaluatedItems" => copy_bytes(value) / 8,
+        "$ref" => 4 * schema.lookup_steps(),
+        _ => 8,
+    };
+    schema.members().map(bytes).sum::<usize>() + 32 * children(value).count()
 }
 
 /// Visits at least what the search would.
 fn visit(schema: Node<'_>, value: &Value, depth: usize, steps: &mut usize) -> bool {
-    *steps += 1;
+    *steps += 1 + fault_bytes(schema, value) / STEP_BYTES;
     let is_unknown = ["$dynamicRef", "$recursiveRef"].iter().any(|it| schema.get(it).is_some())
         || schema.get("$ref").is_some() && schema.target().is_none();
     if *steps > SEARCH_STEPS_MAX || depth > SEARCH_DEPTH_MAX || is_unknown {
         return false;
     }
     let all = |keywords: &'static [&str]| keywords.iter().filter_map(move |keyword| schema.get(keyword));
-    let mut fits = |schema, value| visit(schema, value, depth + 1, steps);
+    let mut fits = |schema, value: &Value| visit(schema, value, depth + 1, steps);
     schema.in_place().all(|it| fits(it, value))
         && match value {
             Value::Object(members) => members.iter().all(|(name, inner)| {
@@ -88,10 +142,13 @@ fn visit(schema: Node<'_>, value: &Value, depth: usize, steps: &mut usize) -> bo
                 let patterned = all(&["patternProperties"]).flat_map(Node::members).map(|(_, it)| it);
                 let others = all(&["additionalProperties", "unevaluatedProperties"]).filter(|_| named.is_none());
                 named.into_iter().chain(patterned).chain(others).all(|it| fits(it, inner))
+                    && all(&["propertyNames"]).all(|it| fits(it, &Value::from(name.as_str())))
             }),
             Value::Array(items) => items.iter().enumerate().all(|(index, inner)| {
                 let lists = all(&["items", "prefixItems", "additionalItems", "unevaluatedItems", "contains"]);
-                let mut own = lists.filter_map(|it| it.each().nth(if it.value.is_array() { index } else { 0 }));
+                let mut own = lists.filter_map(|it| {
+                    if it.value.is_array() { Some(it.within(it.value.get(index)?)) } else { Some(it) }
+                });
                 own.all(|it| fits(it, inner))
             }),
             _ => true,

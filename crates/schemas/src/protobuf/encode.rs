@@ -9,14 +9,31 @@ use prost::encoding::{WireType, encode_key};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 
 use super::Protobuf;
+use crate::budget::Budget;
 use crate::language::RecordType;
+use crate::limits::VALUE_STEPS_MAX;
 use crate::misfit::Misfit;
 use crate::numbers::{float, integer};
 use crate::row::{Cell, Member, RowRules, given_twice};
 
 const GOOGLE: &str = "google.protobuf";
+/// Setting a field takes a step for each other field of its `oneof`.
+const QUICK_ONEOF_FIELDS_MAX: usize = 128;
 
 impl Protobuf {
+    pub(crate) fn is_costly_to_encode(&self) -> bool {
+        self.widest_oneof > QUICK_ONEOF_FIELDS_MAX
+    }
+
+    /// Refuses a row that may set too many fields of a wide `oneof`.
+    pub(crate) fn admit_row(&self, row: &str) -> Result<(), Misfit> {
+        if self.is_costly_to_encode() {
+            let members_max = memchr::memchr_iter(b':', row.as_bytes()).count();
+            Budget::new(VALUE_STEPS_MAX).spend(members_max.saturating_mul(self.widest_oneof))?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn encode(
         &self,
         record: RecordType,

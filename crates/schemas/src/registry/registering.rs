@@ -7,8 +7,10 @@ use md5::{Digest, Md5};
 use ring::digest::{SHA256, digest};
 
 use super::{Code, Decision, Entry, Fact, Hash, Mode, Outcome, Registry, RegistryError, Stored, Version, ids_in};
+use crate::budget::Budget;
 use crate::bundle::{Bundle, check_size};
 use crate::confluent::SchemaJson;
+use crate::limits::{NEW_SCHEMA_STEPS_MAX, STORED_SCHEMA_STEPS_MAX, VERSIONS_STEPS_MAX};
 use crate::schema::Schema;
 
 /// The most conflicts that an answer names.
@@ -62,18 +64,23 @@ impl Registry {
         Ok(bundle)
     }
 
-    pub(super) fn candidate(&self, definition: &SchemaDefinition) -> Result<Candidate, RegistryError> {
-        let mut definition = definition.clone();
+    pub(super) fn candidate(&self, asked: &Registration) -> Result<Candidate, RegistryError> {
+        let mut definition = asked.definition.clone();
         for target in definition.references.iter_mut().map(|it| &mut it.target).filter(|it| it.version == 0) {
             target.version = self.entries(&target.subject, false).next_back().map_or(0, |latest| latest.at.version);
         }
-        let compile =
-            |definition: &SchemaDefinition| Ok::<_, RegistryError>(Schema::compile(&self.bundle(definition.clone())?)?);
+        // Serializers send their schema again at each start, also if it is older than the limit for new ones.
+        let is_stored = self.entries(&asked.subject, true).any(|it| it.schema.definition == definition);
+        let steps_max = if is_stored { STORED_SCHEMA_STEPS_MAX } else { NEW_SCHEMA_STEPS_MAX };
+        let compile = |definition: &SchemaDefinition| {
+            Ok::<_, RegistryError>(Schema::compile_within(&self.bundle(definition.clone())?, steps_max)?)
+        };
         let mut schema = compile(&definition)?;
         let mut forms = schema.forms(&definition.text);
         if forms.stored != definition.text {
             // Each server compiles the stored text, so that one has to be valid.
             definition.text = forms.stored;
+            drop(schema);
             schema = compile(&definition)?;
             forms = schema.forms(&definition.text);
         }
@@ -112,19 +119,22 @@ impl Registry {
         let earlier =
             only.map_or_else(|| Vec::from_iter(self.entries(subject, false).rev().take(count)), |it| vec![it]);
         let (own, mut conflicts, mut bytes) = (self.next_version(subject), Vec::new(), 0);
+        let total = Budget::new(VERSIONS_STEPS_MAX);
         for Entry { at, schema, .. } in earlier {
+            total.check().map_err(|_| too_many_versions(format_args!("{VERSIONS_STEPS_MAX} steps")))?;
             let old = Schema::compile(&self.bundle(schema.definition.clone())?)?;
+            total.count(old.compile_steps);
             bytes += old.memory_bytes() + new.memory_bytes();
             if bytes > COMPARED_BYTES_MAX {
-                return Err(Code::BadSchema.because("it is too complex to compare with all versions: delete old ones"));
+                return Err(too_many_versions(format_args!("{COMPARED_BYTES_MAX} bytes")));
             }
             if level.backward
-                && let Err(misfit) = new.reads(&old, is_lenient)?
+                && let Err(misfit) = new.compare(&old, is_lenient, &total)?
             {
                 conflicts.push(format!("{subject} version {own} cannot read version {}: {misfit}", at.version));
             }
             if level.forward
-                && let Err(misfit) = old.reads(new, is_lenient)?
+                && let Err(misfit) = old.compare(new, is_lenient, &total)?
             {
                 conflicts.push(format!("{at} cannot read version {own}: {misfit}"));
             }
@@ -140,7 +150,7 @@ impl Registry {
     }
 
     pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
-        let (candidate, subject) = (self.candidate(&asked.definition)?, asked.subject.as_str());
+        let (candidate, subject) = (self.candidate(asked)?, asked.subject.as_str());
         let present = match asked.imported {
             Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
             _ => self.version_with(asked, &candidate, false),
@@ -212,6 +222,10 @@ impl Registry {
     pub(super) fn hash_of(&self, id: i32) -> Option<Hash> {
         self.schemas.get(&id).map(|stored| stored.same).or(self.retired.get(&id).copied())
     }
+}
+
+fn too_many_versions(limit: impl std::fmt::Display) -> RegistryError {
+    Code::BadSchema.because(format_args!("it is too complex to compare with all versions in {limit}: delete old ones"))
 }
 
 /// A form of the text with everything else that makes a schema. The order of the references does not count.

@@ -2,6 +2,7 @@
 
 mod messages;
 mod records;
+mod steps;
 
 use liftbridge_types::SchemaName;
 use liftbridge_types::SchemaType::{Avro, Json, Protobuf};

@@ -153,7 +153,7 @@ impl View {
     pub fn look_up(&self, asked: &Registration, with_deleted: bool) -> Result<Entry, RegistryError> {
         self.admit_with_references(asked)?;
         self.version(&asked.subject, None, with_deleted)?;
-        let found = self.registry.version_with(asked, &self.registry.candidate(&asked.definition)?, with_deleted);
+        let found = self.registry.version_with(asked, &self.registry.candidate(asked)?, with_deleted);
         found.ok_or_else(|| {
             self.missing(Code::NoSchema.because(format_args!("`{}` does not have this schema", asked.subject)))
         })
@@ -165,7 +165,7 @@ impl View {
     /// When the schema is invalid.
     pub fn conflicts(&self, asked: &Registration, only: Option<Entry>) -> Result<Vec<String>, RegistryError> {
         self.admit_with_references(asked)?;
-        let candidate = self.registry.candidate(&asked.definition)?;
+        let candidate = self.registry.candidate(asked)?;
         if only.is_none() && self.registry.version_with(asked, &candidate, false).is_some() {
             return Ok(Vec::new());
         }

@@ -1,0 +1,61 @@
+//! What `prost-reflect` spends on a value. It builds the whole message, with the content of each `Any`.
+
+use prost_reflect::{Kind, MessageDescriptor};
+
+use super::check::{COUNTED, GROUP_END, GROUP_START, counted, pass_number};
+use crate::budget::Budget;
+use crate::input::Input;
+use crate::limits::DEPTH_MAX;
+use crate::misfit::Misfit;
+
+/// The memory of one value, and of the map that a message has for its fields.
+const VALUE_STEPS: usize = 64;
+const MESSAGE_STEPS: usize = 600;
+
+/// Pays for a message or a group. `None` = its type is unknown, which is allowed within an `Any`.
+pub(super) fn spend(
+    message: Option<&MessageDescriptor>,
+    input: &mut Input<'_>,
+    depth: usize,
+    budget: &Budget,
+) -> Result<(), Misfit> {
+    if depth > DEPTH_MAX + 2 {
+        return Err(Misfit::too_deep());
+    }
+    // The JSON mapping asks for each field, also if it is not set.
+    budget.spend(message.map_or(0, |it| 3 * (it.fields().len() + it.extensions().len())))?;
+    if !input.0.is_empty() && !message.is_some_and(MessageDescriptor::is_map_entry) {
+        budget.spend(MESSAGE_STEPS)?;
+    }
+    let any = message.filter(|it| it.full_name() == "google.protobuf.Any");
+    let mut type_url: &[u8] = &[];
+    let mut content = Input(&[]);
+    while !input.0.is_empty() {
+        let tag = input.varint()?;
+        let number = u32::try_from(tag >> 3).unwrap_or(0);
+        let field = message.and_then(|it| it.get_field(number));
+        // Setting a field clears each other one of its `oneof`, and an extension is searched in a list.
+        let searched = match &field {
+            Some(field) => field.containing_oneof().map_or(0, |it| it.fields().len()),
+            None => message.map_or(0, |it| it.extensions().len()),
+        };
+        budget.spend(VALUE_STEPS + 3 * searched)?;
+        let kind = field.map(|it| it.kind()).or_else(|| Some(message?.get_extension(number)?.kind()));
+        match (tag & 7, &kind) {
+            (GROUP_END, _) => break,
+            (GROUP_START, _) => spend(kind.as_ref().and_then(Kind::as_message), input, depth + 1, budget)?,
+            (COUNTED, Some(Kind::Message(inner))) => spend(Some(inner), &mut counted(input)?, depth + 1, budget)?,
+            (COUNTED, Some(Kind::String)) => type_url = counted(input)?.0,
+            (COUNTED, Some(Kind::Bytes)) => content = counted(input)?,
+            (COUNTED, _) => budget.spend(counted(input)?.0.len())?,
+            (wire_type, _) => pass_number(wire_type, input)?,
+        }
+    }
+    let Some(any) = any else { return Ok(()) };
+    budget.spend(3 * content.0.len())?;
+    let name = str::from_utf8(type_url).ok().and_then(|url| url.rsplit('/').next());
+    match name.and_then(|name| any.parent_pool().get_message_by_name(name)) {
+        Some(inner) => spend(Some(&inner), &mut content, depth + 1, budget),
+        None => Ok(()),
+    }
+}

@@ -38,6 +38,8 @@ pub(super) struct Prices {
     pub(super) name_width: usize,
     /// For parsing one byte of a string, as `contentMediaType` does.
     pub(super) string_byte: usize,
+    /// For the exact division of `multipleOf`.
+    pub(super) number: usize,
 }
 
 /// The representation of JSON whose reads are counted.
@@ -122,7 +124,8 @@ impl<'a> Node<'a, Metered> for Counted<&'a Value> {
     }
 
     fn as_number(&self) -> Option<&'a Number> {
-        Value::as_number(self.read())
+        spend(1 + PRICES.get().number);
+        Value::as_number(self.0)
     }
 
     fn as_boolean(&self) -> Option<bool> {

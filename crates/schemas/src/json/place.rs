@@ -36,7 +36,7 @@ impl<'a> Place<'a> {
     }
 
     fn paid_nodes(&self) -> impl Iterator<Item = &Node<'a>> {
-        self.nodes.iter().take_while(|_| self.budget.spend(2).is_ok())
+        self.nodes.iter().take_while(|_| self.budget.spend(8).is_ok())
     }
 
     pub(super) fn property(&self, name: &str) -> Self {

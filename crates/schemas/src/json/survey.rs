@@ -22,6 +22,8 @@ const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 const SIMPLE_PATTERN_BYTES: usize = 16 * 1024;
 /// A subschema with one of these keywords reads its value, or leads to a subschema that is counted by itself.
 const READING: [&str; 9] = ["type", "const", "enum", "properties", "required", "$ref", "allOf", "anyOf", "oneOf"];
+/// `multipleOf` works on the decimal digits of both numbers.
+const DIVISION_STEPS: usize = 24;
 
 /// Counts over all documents. They err on the high side, because examples look like schemas.
 #[derive(Debug, Default)]
@@ -35,6 +37,9 @@ pub(super) struct Survey {
     /// The subschemas in place that may not read their value, such as `true`.
     blind: usize,
     parses_strings: bool,
+    divides: bool,
+    /// The subschemas that name a draft of their own.
+    inner_drafts: usize,
     repeats_work: bool,
     pub(super) id_bytes_max: usize,
     /// The addresses of the subschemas that a `$ref` means.
@@ -69,6 +74,8 @@ impl Survey {
         }
         // For a target in a long chain, `jsonschema` copies the list of the targets that lead to it.
         budget.spend(survey.targets.len().saturating_pow(2).saturating_mul(8))?;
+        // It also searches each value among the subschemas with another draft.
+        budget.spend(survey.inner_drafts.saturating_mul(survey.document_bytes / 64))?;
         Ok(survey)
     }
 
@@ -97,6 +104,7 @@ impl Survey {
         self.id_bytes_max = ids.iter().flatten().map(|id| id.len()).fold(self.id_bytes_max, usize::max);
         self.resource_count += usize::from(is_root || ids.iter().flatten().any(|id| !id.starts_with('#')));
         self.document_bytes += if is_root { copy_bytes(node.value) } else { 0 };
+        self.inner_drafts += usize::from(!is_root && text("$schema").is_some());
         self.add_hidden_work(node);
         let items = node.value.as_array().into_iter().flatten().map(|item| node.within(item));
         node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner, false));
@@ -108,6 +116,7 @@ impl Survey {
         let reads = |it: &Node<'_>| READING.iter().any(|keyword| it.value.get(keyword).is_some_and(says_something));
         self.blind += node.in_place().filter(|it| !reads(it)).count();
         self.parses_strings |= members.get("contentMediaType").is_some_and(|it| it == "application/json");
+        self.divides |= members.contains_key("multipleOf");
         self.repeats_work |= repeats_work(members);
         if let Some(target) = node.target()
             && self.targets.insert(target.address())
@@ -142,9 +151,10 @@ impl Survey {
         let blind = if self.has_unknown_references() { self.blind } else { self.blind.min(applied.count) };
         Prices {
             read: applied.height / 8,
-            child: blind / 2,
+            child: blind,
             name: self.name_patterns.iter().map(Vec::len).max().unwrap_or(0),
             name_width: widths.max().unwrap_or(0),
+            number: if self.divides { DIVISION_STEPS } else { 0 },
             string_byte: self.parses_strings.into(),
         }
     }

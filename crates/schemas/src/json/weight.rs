@@ -70,7 +70,8 @@ fn own_weight(node: Node<'_>, survey: &Survey) -> usize {
         "pattern" => own.value.as_str().map_or(0, |text| survey.width(text)),
         "patternProperties" => own.members().map(|(text, _)| 1 + survey.width(text)).sum(),
         "dependentRequired" => reading_steps(own.value) / 2,
-        "uniqueItems" | "multipleOf" | "contentEncoding" | "contentMediaType" => 8,
+        "multipleOf" => 32,
+        "uniqueItems" | "contentEncoding" | "contentMediaType" => 8,
         // A refusal or an encoded row has copies of these.
         "required" | "dependencies" | "not" | "default" => reading_steps(own.value) / 32,
         "$ref" => node.lookup_steps() / 16,

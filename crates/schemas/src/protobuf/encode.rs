@@ -17,7 +17,7 @@ use crate::numbers::{float, integer};
 use crate::row::{Cell, Member, RowRules, given_twice};
 
 const GOOGLE: &str = "google.protobuf";
-/// Setting a field takes a step for each other field of its `oneof`.
+/// Setting a field takes two steps for each other field of its `oneof`.
 const QUICK_ONEOF_FIELDS_MAX: usize = 128;
 
 impl Protobuf {
@@ -29,7 +29,7 @@ impl Protobuf {
     pub(crate) fn admit_row(&self, row: &str) -> Result<(), Misfit> {
         if self.is_costly_to_encode() {
             let members_max = memchr::memchr_iter(b':', row.as_bytes()).count();
-            Budget::new(VALUE_STEPS_MAX).spend(members_max.saturating_mul(self.widest_oneof))?;
+            Budget::new(VALUE_STEPS_MAX).spend(members_max.saturating_mul(2 * self.widest_oneof))?;
         }
         Ok(())
     }

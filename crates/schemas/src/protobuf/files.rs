@@ -22,7 +22,7 @@ const OWN_NAME: &str = "default";
 /// The files that serializers do not register. Each begins with `file PATH`.
 const BUILT_IN: &str = include_str!("built_in.txt");
 /// The compiler reads a source again for the line of each error. Above this product, a refusal names no line.
-const ERRORS_TIMES_BYTES_MAX: usize = 200_000_000;
+const ERRORS_TIMES_BYTES_MAX: usize = 100_000_000;
 /// The compiler follows imports by recursion.
 const IMPORT_DEPTH_MAX: usize = 100;
 

@@ -50,6 +50,12 @@ fn each_copy_within_an_error_is_paid() {
 }
 
 #[test]
+fn each_subschema_with_a_draft_of_its_own_is_paid() {
+    let drafts = list(7000, "{'$schema':'http://json-schema.org/draft-06/schema'}");
+    Table::default().verdict("drafts", compile(Json, &format!("{{'allOf':{drafts}}}"), &[]), "steps to compile");
+}
+
+#[test]
 fn each_table_of_a_large_definition_is_paid() {
     let names = joined(8000, ",", |it| format!("'{it}':{{}}"));
     let values = joined(20_000, ",", |it| it.to_string());
@@ -70,6 +76,7 @@ fn a_check_ends_at_its_limit_and_the_next_one_begins_anew() {
         (format!("'allOf':{}", list(5000, "{'minLength':1}")), format!("'{long}'"), 100),
         ("'pattern':'a|b[ab]{2000}c'".to_owned(), format!("'{long}'"), 30),
         ("'patternProperties':{'a|b[ab]{2000}c':{'type':'null'}}".to_owned(), format!("{{'{long}':null}}"), 30),
+        (format!("'allOf':{}", list(1000, "{'multipleOf':2}")), "4".to_owned(), 2500),
         ("'pattern':'a(?=.*)'".to_owned(), format!("'{long}'"), 3000),
     ] {
         let costly = schema(Json, &format!("{{'items':{{{items}}}}}"));

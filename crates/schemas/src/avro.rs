@@ -23,6 +23,8 @@ type TypeId = usize;
 pub(crate) struct Avro {
     types: Vec<Type>,
     root: TypeId,
+    /// For each branch of each union, whether its JSON is wrapped in its name.
+    wrapped: BTreeMap<TypeId, Vec<bool>>,
     /// The schema with its members in a fixed order.
     text: String,
 }
@@ -35,8 +37,6 @@ struct Type {
     /// Full names.
     aliases: Vec<String>,
     logical: Option<Logical>,
-    /// For each branch of a union, whether its JSON is wrapped in its name.
-    wrapped: Vec<bool>,
 }
 
 #[derive(Debug)]

@@ -108,6 +108,7 @@ impl Display for Misfit {
 impl std::error::Error for Misfit {}
 
 /// A short text without control characters.
+#[inline(never)]
 fn cut(text: impl Display, characters_max: usize) -> String {
     let mut start = Start { text: String::with_capacity(64), characters_left: characters_max };
     if write!(start, "{text}").is_err() {

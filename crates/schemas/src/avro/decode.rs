@@ -21,7 +21,7 @@ impl Avro {
     }
 
     fn write(&self, id: TypeId, input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
-        let Type { shape, logical, wrapped, .. } = &self.types[id];
+        let Type { shape, logical, .. } = &self.types[id];
         match shape {
             Shape::Null => json.extend_from_slice(b"null"),
             Shape::Boolean => write_json(&boolean(input)?, json),
@@ -33,7 +33,7 @@ impl Avro {
             Shape::Fixed(size) => write_bytes(input.take(*size)?, *logical, json)?,
             Shape::String => write_json(string(input)?, json),
             Shape::Enum(symbols) => write_json(choice(input, &symbols.names, "symbol")?, json),
-            Shape::Union(branches) => self.write_branch(branches, wrapped, input, json)?,
+            Shape::Union(branches) => self.write_branch(branches, &self.wrapped[&id], input, json)?,
             Shape::Array(item) => {
                 json.push(b'[');
                 blocks(input, |input, _| {

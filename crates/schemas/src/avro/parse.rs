@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::decode::wrapped_branches;
 use super::{Avro, Field, Logical, Record, Shape, Symbols, Type, TypeId};
 use crate::budget::Budget;
 use crate::bundle::Import;
@@ -42,7 +43,12 @@ impl Avro {
             parser.document(text).map_err(|it| InvalidSchema::new(it.under(format_args!("the reference `{name}`"))))?;
         }
         let root = parser.document(text).map_err(InvalidSchema::new)?;
-        Ok(Self { types: parser.types, root, text: String::from_utf8_lossy(&parser.text).into_owned() })
+        let unions = parser.types.iter().enumerate().filter_map(|(id, own)| match &own.shape {
+            Shape::Union(branches) => Some((id, wrapped_branches(&parser.types, branches))),
+            _ => None,
+        });
+        let wrapped = unions.collect();
+        Ok(Self { types: parser.types, root, wrapped, text: String::from_utf8_lossy(&parser.text).into_owned() })
     }
 }
 
@@ -53,7 +59,7 @@ impl Parser<'_> {
     }
 
     fn add(&mut self, shape: Shape, name: &str) -> TypeId {
-        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None, wrapped: Vec::new() });
+        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None });
         self.types.len() - 1
     }
 
@@ -104,10 +110,7 @@ impl Parser<'_> {
             ids.push(id);
         }
         self.text.push(b']');
-        let wrapped = super::decode::wrapped_branches(&self.types, &ids);
-        let id = self.add(Shape::Union(ids), "union");
-        self.types[id].wrapped = wrapped;
-        Ok(id)
+        Ok(self.add(Shape::Union(ids), "union"))
     }
 
     fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {

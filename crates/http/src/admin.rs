@@ -135,5 +135,6 @@ fn allowed(caller: &Caller, kind: Kind, name: &str) -> Vec<&'static str> {
 
 /// Whether the name contains `wanted`, whatever the case of their letters.
 pub(crate) fn is_found(name: &str, wanted: &str) -> bool {
-    wanted.is_empty() || name.to_lowercase().contains(&wanted.to_lowercase())
+    // A long text must not cost its length for each name. Another case makes no letter five times as long.
+    wanted.is_empty() || wanted.len() <= 5 * name.len() && name.to_lowercase().contains(&wanted.to_lowercase())
 }

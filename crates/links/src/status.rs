@@ -20,6 +20,9 @@ use crate::source::positions_to_wire;
 use crate::stored::{Link, Stream};
 use crate::trouble::{State, Trouble, waiting};
 
+/// With a very short retention, a user could otherwise make each ordinary lag degrade the cluster.
+const DEGRADING_LAG_MIN: Duration = Duration::from_secs(30);
+
 /// The most notes of one stream.
 const NOTES_MAX: usize = 64;
 
@@ -92,7 +95,7 @@ impl Links {
                 );
                 let LinkedStreamStatus { link, stream, kind, .. } = row(&links, stream, Some(source));
                 for part in gauges {
-                    let is_degraded = Duration::from_millis(part.lag_ms) > retention / 2;
+                    let is_degraded = Duration::from_millis(part.lag_ms) > (retention / 2).max(DEGRADING_LAG_MIN);
                     table.add(LinkedStreamStatus {
                         link: link.clone(),
                         stream: stream.clone(),

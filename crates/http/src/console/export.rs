@@ -23,6 +23,12 @@ use crate::refusal::Refusal;
 /// A piece of the file is sent at this size.
 const PIECE_BYTES_TARGET: usize = 64 * 1024;
 const COLUMNS_MAX: usize = 100;
+
+/// Columns can repeat or contain each other. This is the most that they have together in one row.
+const FIELDS_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Each dot in the name of a column parses a part of the value again. This is the most for one row.
+const PARSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// How long one step of the search may wait for the archive or for a quota.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -65,7 +71,7 @@ async fn next_piece(Search { reader, .. }: &mut Search, format: &Format) -> Resu
         match (reader.take(), format) {
             (Some((partition, found)), Format::Csv(columns)) => {
                 let columns = Arc::clone(columns);
-                let row = found.render(reader.caller(), move |found| csv_row(partition, &found, &columns)).await;
+                let row = found.render(reader.caller(), move |found| csv_row(partition, &found, &columns)).await?;
                 piece.extend_from_slice(row.as_bytes());
             }
             (Some((partition, found)), Format::Ndjson) => {
@@ -105,7 +111,7 @@ impl Format {
 }
 
 /// A null is an empty cell, and an empty text is `""`.
-fn csv_row(partition: u32, found: &Match, columns: &[String]) -> String {
+fn csv_row(partition: u32, found: &Match, columns: &[String]) -> Result<String, String> {
     let Match { record, decoded, .. } = found;
     let mut cells = vec![partition.to_string(), record.offset.to_string(), time_text(record.time)];
     cells.push(found.producer_time().map(time_text).unwrap_or_default());
@@ -115,14 +121,27 @@ fn csv_row(partition: u32, found: &Match, columns: &[String]) -> String {
     let text_or_hex = |bytes: &[u8]| as_text(bytes).map_or_else(|| hex(bytes), str::to_owned);
     let headers = Vec::from_iter(record.headers.iter().map(|it| [text_or_hex(&it.name), text_or_hex(&it.value)]));
     cells.push(if headers.is_empty() { String::new() } else { text_cell(&json!(headers).to_string()) });
-    let members = found.text().and_then(json_members).unwrap_or_default();
-    cells.extend(columns.iter().map(|path| field(&members, path).map(field_cell).unwrap_or_default()));
+    cells.extend(field_cells(found.text().unwrap_or_default(), columns)?);
     cells.push(found.text().filter(|_| !found.is_null()).map(text_cell).unwrap_or_default());
     // Bytes can look like MessagePack by chance, so only a schema replaces them.
     let has_text = as_text(&record.value).is_some() || matches!(decoded, DecodedValue::Schema(_));
     cells.push(if has_text { String::new() } else { hex(&record.value) });
     cells.push(if let DecodedValue::Failed(reason) = decoded { text_cell(reason) } else { String::new() });
-    cells.join(",") + "\n"
+    Ok(cells.join(",") + "\n")
+}
+
+fn field_cells(value: &str, columns: &[String]) -> Result<Vec<String>, String> {
+    let too_large = || "a message is too large for so many columns: export fewer of them, or NDJSON".to_owned();
+    let dot_count: usize = columns.iter().map(|path| path.matches('.').count()).sum();
+    if dot_count.saturating_mul(value.len()) > PARSED_BYTES_MAX {
+        return Err(too_large());
+    }
+    let members = json_members(value).unwrap_or_default();
+    let fields = Vec::from_iter(columns.iter().map(|path| field(&members, path)));
+    if fields.iter().flatten().map(|json| json.len()).sum::<usize>() > FIELDS_BYTES_MAX {
+        return Err(too_large());
+    }
+    Ok(fields.into_iter().map(|json| json.map(field_cell).unwrap_or_default()).collect())
 }
 
 fn as_text(bytes: &[u8]) -> Option<&str> {
@@ -149,4 +168,16 @@ fn text_cell(text: &str) -> String {
     let mut cell = if text.is_empty() { "\"\"\n".to_owned() } else { Cells::Marked.row(&[text]) };
     cell.pop();
     cell
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_columns_cannot_multiply_a_large_value() {
+        let value = format!(r#"{{"large":"{}","small":[4,7]}}"#, "x".repeat(200_000));
+        assert!(field_cells(&value, &vec!["large".to_owned(); COLUMNS_MAX]).is_err());
+        assert_eq!(field_cells(&value, &vec!["small.1".to_owned(); COLUMNS_MAX]).unwrap(), ["7"; COLUMNS_MAX]);
+    }
 }

@@ -129,10 +129,11 @@ pub(crate) fn field<'a>(members: &[JsonMember<'a>], path: &str) -> Option<&'a st
 fn field_at<'a>(members: &[JsonMember<'a>], path: &str, depth: usize) -> Option<&'a str> {
     let within = |JsonMember { name, json }: &JsonMember<'a>| {
         let rest = path.strip_prefix(&**name)?.strip_prefix('.').filter(|_| depth < DEPTH_MAX)?;
-        let numbered = |(number, json): (usize, _)| JsonMember { name: Cow::Owned(number.to_string()), json };
-        let inner =
-            json_members(json).or_else(|| Some(json_items(json)?.into_iter().enumerate().map(numbered).collect()));
-        field_at(&inner?, rest, depth + 1)
+        let named_item = || {
+            let index: usize = rest.split('.').next()?.parse().ok()?;
+            Some(vec![JsonMember { name: Cow::Owned(index.to_string()), json: json_items(json)?.get(index)? }])
+        };
+        field_at(&json_members(json).or_else(named_item)?, rest, depth + 1)
     };
     members.iter().rfind(|member| member.name == path).map(|it| it.json).or_else(|| members.iter().find_map(within))
 }

@@ -218,7 +218,8 @@ pub(super) async fn list_resources(
     version: i16,
 ) -> list_config_resources::Response {
     // Version 0 asks only for subscriptions to client metrics.
-    let is_wanted = |kind| version > 0 && (request.resource_types.is_empty() || request.resource_types.contains(&kind));
+    let kinds = distinct(request.resource_types, |kind| *kind);
+    let is_wanted = |kind| version > 0 && (kinds.is_empty() || kinds.contains(&kind));
     let topics =
         client.listed_topics().unwrap_or_default().into_iter().map(|stream| (TOPIC, stream.name.as_str().to_owned()));
     let brokers = client.nodes().all.into_iter().map(|node| (BROKER, node.number.to_string()));

@@ -1,6 +1,6 @@
 //! `ElectLeaders`, `AlterPartitionReassignments` and `ListPartitionReassignments`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use liftbridge_broker::{AgreedPartition, Broker, ElectLeader, MoveReplicas, PreferLeader, ReplicaChange};
 use liftbridge_kafka_codec::ErrorCode;
@@ -20,7 +20,8 @@ use crate::session::Client;
 const UNCLEAN: i8 = 1;
 
 fn partition_of(client: &Client, (topic, index): (&str, i32)) -> Result<AgreedPartition, Failure> {
-    let stream = client.topic(topic)?;
+    // Only the code, because a request can name many partitions, and the text would repeat the topic for each.
+    let stream = client.topic(topic).map_err(|failure| failure.code)?;
     Ok(PartitionId::from_wire(index)
         .and_then(|id| stream.partition(id))
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?
@@ -65,6 +66,7 @@ pub(super) async fn elect_leaders(
     for TopicPartitions { topic, partitions } in request.topic_partitions.unwrap_or_else(all) {
         let mut partition_result = Vec::new();
         for partition_id in partitions {
+            tokio::task::consume_budget().await;
             let (error_code, error_message) =
                 Failure::fields(&elect(client, &broker, (&topic, partition_id), request.election_type).await);
             if !is_for_all || error_code != ErrorCode::ELECTION_NOT_NEEDED {
@@ -104,6 +106,7 @@ pub(super) async fn reassign(
         };
         let mut partitions = Vec::new();
         for ReassignablePartition { partition_index, replicas } in topic.partitions {
+            tokio::task::consume_budget().await;
             let place = (topic.name.as_str(), partition_index);
             let moving = async {
                 resized.clone()?;
@@ -131,7 +134,7 @@ pub(super) async fn reassign(
 
 /// All partitions of a stream have the same number of replicas. So only a plan for all of them can change that number.
 async fn resize(client: &Client, broker: &Broker, plan: &ReassignableTopic) -> Result<(), Failure> {
-    let stream = client.topic(&plan.name)?;
+    let stream = client.topic(&plan.name).map_err(|failure| failure.code)?;
     let counts = HashMap::<_, _>::from_iter(
         plan.partitions
             .iter()
@@ -154,14 +157,13 @@ pub(super) async fn list_reassignments(
     _version: i16,
 ) -> list_partition_reassignments::Response {
     let (nodes, mut topics) = (client.nodes(), Vec::new());
+    let mut wanted = HashMap::<&str, HashSet<i32>>::new();
+    for topic in request.topics.iter().flatten() {
+        wanted.entry(&topic.name).or_default().extend(&topic.partition_indexes);
+    }
     for stream in client.listed_topics().unwrap_or_default() {
         let name = stream.name.as_str();
-        let is_wanted = |index| {
-            request
-                .topics
-                .as_ref()
-                .is_none_or(|all| all.iter().any(|it| it.name == name && it.partition_indexes.contains(&index)))
-        };
+        let is_wanted = |index| request.topics.is_none() || wanted.get(name).is_some_and(|it| it.contains(&index));
         let moving =
             stream.numbered_partitions().filter(|(id, agreed)| !agreed.leaving.is_empty() && is_wanted(id.to_wire()));
         let partitions = Vec::from_iter(moving.map(|(id, agreed)| OngoingPartitionReassignment {

@@ -5,9 +5,32 @@ use std::collections::BTreeSet;
 
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{DemoteRequest, SourceStream, StoredSource, StoredStream};
+use liftbridge_types::NAME_BYTES_MAX;
+
+/// The most groups of one stream whose commits the metadata remembers.
+pub(crate) const OWN_GROUPS_MAX: usize = 1000;
+
+/// The bounds of a request. Each later switch raises the generation, so there must be room for those.
+const GENERATION_MAX: u64 = u64::MAX / 2;
+const GROUP_BYTES_MAX: usize = 2048;
+
+/// Checks what any user with `AlterStream` can send, before the metadata stores it.
+fn check_bounds(asked: &DemoteRequest) -> Result<(), String> {
+    let names_fit = asked.cluster_id.len().max(asked.callers_stream.len()) <= NAME_BYTES_MAX;
+    let groups_fit =
+        asked.own_groups.len() <= OWN_GROUPS_MAX && asked.own_groups.iter().all(|it| it.len() <= GROUP_BYTES_MAX);
+    if names_fit && groups_fit && asked.generation <= GENERATION_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "a request has names of up to {NAME_BYTES_MAX} bytes, {OWN_GROUPS_MAX} groups of up to {GROUP_BYTES_MAX} bytes, \
+         and a generation of up to {GENERATION_MAX}"
+    ))
+}
 
 /// Changes a stream as another cluster asks. `is_linked` says whether this cluster has a link to that one.
 pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: bool) -> Result<(), String> {
+    check_bounds(asked)?;
     let mirrors_caller = own.mirrored.as_ref().is_some_and(|source| source.cluster_id == asked.cluster_id);
     let is_newer = asked.generation > own.generation;
     if own.identity != asked.identity {

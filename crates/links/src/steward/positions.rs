@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::{Findings, Steward};
 use crate::Links;
 use crate::rules::positions::{Offsets, capped, changed, terms};
+use crate::rules::roles::OWN_GROUPS_MAX;
 use crate::source::{group_name, kind_name, positions_from_wire};
 use crate::stored::Stream;
 use crate::trouble::Trouble;
@@ -23,9 +24,6 @@ use crate::trouble::Trouble;
 const INTERVAL: Duration = Duration::from_millis(900);
 /// Each position of a queue is a change of the metadata.
 const QUEUE_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The most groups of one stream whose commits the metadata remembers.
-const OWN_GROUPS_MAX: usize = 1000;
 
 type Logs = BTreeMap<(StreamId, PartitionId), Range<Offset>>;
 

@@ -68,6 +68,7 @@ async fn a_stream_that_is_demoted_to_a_made_up_cluster_leaves_this_one_healthy()
         callers_stream: "ada-in".into(),
         ..Default::default()
     };
+    links.demote(v1::DemoteRequest { generation: u64::MAX, ..request.clone() }).await.unwrap_err();
     links.demote(request).await.unwrap();
     let health = teams.until_output("cluster health", "links need attention").await;
     assert!(health.starts_with("healthy"), "{health}");

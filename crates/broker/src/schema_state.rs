@@ -7,21 +7,26 @@ mod own_copy;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
-use liftbridge_pool::{Pool, Purpose};
+use liftbridge_pool::{Claim, Pool, Purpose};
 use liftbridge_schemas::Found;
 use liftbridge_types::{RegisteredSchema, SchemaName};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::compiled::Compiled;
 pub(crate) use self::known::Known;
 pub(crate) use self::own_copy::{Followed, MEMORY, OwnCopy, Round};
 
-/// How many requests an outside registry gets at a time.
-const REQUESTS_MAX: usize = 16;
+/// How many requests an outside registry gets at a time for one user, and how many more for the others.
+const REQUESTS_MAX: usize = 12;
+const RESERVED_REQUESTS: usize = 4;
+
+/// The most names about which it is asked within a second.
+const LOOKUPS_MAX: usize = 1024;
+const LOOKUPS: Purpose = Purpose { label: "schema_lookups", refusal: "too many schemas are being looked up" };
 
 const WRITING: Purpose = Purpose { label: "schema_changes", refusal: "other changes of the registry came first" };
 
@@ -90,18 +95,31 @@ pub(crate) struct Attempt {
     pub(crate) result: Result<Option<Arc<Found>>, String>,
 }
 
+/// The last question about a name. It is locked during the next one.
+pub(crate) type LastAttempt = Arc<tokio::sync::Mutex<Option<Attempt>>>;
+
+/// A name that an outside registry was asked about a moment ago.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    pub(crate) last: LastAttempt,
+    /// It counts for the user who has asked first.
+    pub(crate) _place: Claim,
+}
+
 #[derive(Debug)]
 pub(crate) struct SchemaState {
     pub(crate) config: SchemasConfig,
     pub(crate) copy: OwnCopy,
     pub(crate) known: Mutex<Known>,
     pub(crate) compiled: Mutex<Compiled>,
-    /// The last question about each name. It is locked during the next one.
-    pub(crate) attempts: Mutex<BTreeMap<SchemaName, Arc<tokio::sync::Mutex<Option<Attempt>>>>>,
-    pub(crate) requests: Semaphore,
+    pub(crate) lookups: Mutex<BTreeMap<SchemaName, Lookup>>,
+    pub(crate) lookup_places: Pool,
+    pub(crate) requests: Pool,
     /// It has one place, so that this server's changes do not spoil each other's offsets. Users take turns at it.
     pub(crate) writing: Pool,
-    /// Why the last request to an outside registry has failed.
+    /// Whether a request to an outside registry has failed. A client may have caused that with a name.
+    pub(crate) may_have_outage: AtomicBool,
+    /// Why the server's own request after that has failed, too.
     pub(crate) outage: Mutex<Option<String>>,
     /// Which server uses another registry.
     pub(crate) disagreement: Mutex<Option<String>>,
@@ -114,9 +132,11 @@ impl SchemaState {
             copy: OwnCopy::default(),
             known: Mutex::default(),
             compiled: Mutex::default(),
-            attempts: Mutex::default(),
-            requests: Semaphore::new(REQUESTS_MAX),
+            lookups: Mutex::default(),
+            lookup_places: Pool::of_places(LOOKUPS, LOOKUPS_MAX),
+            requests: Pool::new(LOOKUPS, REQUESTS_MAX, RESERVED_REQUESTS),
             writing: Pool::new(WRITING, 1, 0),
+            may_have_outage: AtomicBool::new(false),
             outage: Mutex::default(),
             disagreement: Mutex::default(),
         }

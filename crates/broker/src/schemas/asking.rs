@@ -1,22 +1,22 @@
 //! Gets one schema from the registry that this server uses, and compiles it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_schemas::{Answer, Bundle, Code, Found, RegistryError, Schema, View};
 use liftbridge_types::{Offset, RegisteredSchema, SchemaDefinition, SchemaName};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::admin::time_registry;
 use crate::broker::{Broker, SchemaCalls};
-use crate::schema_state::{Attempt, OutsideRegistry, RegistrySource, SchemaState};
+use crate::schema_state::{Attempt, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState};
 
 /// An outside registry is asked about one name at most once in this time.
 pub(super) const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// The most names about which it is asked within that time.
-const ATTEMPTS_MAX: usize = 1024;
+
 /// The most subjects of one page.
 const LISTED_MAX: usize = 200;
 
@@ -29,6 +29,20 @@ pub struct SubjectVersions {
     pub versions: Vec<u32>,
     /// Those that are deleted, but not permanently.
     pub deleted_versions: Vec<u32>,
+}
+
+/// What a check wants to know of the registry.
+pub(super) struct Question {
+    pub(super) name: SchemaName,
+    /// Whether a schema that is at hand is not enough.
+    pub(super) needs_fresh: bool,
+    pub(super) owner: Option<Owner>,
+    /// It is only for the registry. If it ended the wait for a thread, a busy user could pass that off as an outage.
+    pub(super) deadline: Instant,
+}
+
+fn late() -> RegistryError {
+    Code::Unavailable.because("the registry does not answer in time")
 }
 
 impl<'a> SchemaCalls<'a> {
@@ -47,10 +61,10 @@ impl<'a> SchemaCalls<'a> {
     /// When it does not have it, or does not answer.
     pub async fn outside_schema(
         self,
-        _request: &Authorized<()>,
+        request: &Authorized<()>,
         name: &SchemaName,
     ) -> Result<RegisteredSchema, RegistryError> {
-        self.ask_outside(name)
+        self.ask_outside(name, request.owner())
             .await
             .map_err(|it| Code::Unavailable.because(it))?
             .ok_or_else(|| RegistryError::missing(name))
@@ -72,50 +86,56 @@ impl<'a> SchemaCalls<'a> {
             return self.compute(request.owner(), move || Ok(subjects_after(&view, &after))).await;
         };
         let describe = async |subject: String| {
-            let versions = self.request(outside.versions(&subject, false)).await?;
-            let mut deleted_versions = self.request(outside.versions(&subject, true)).await?;
+            let versions = self.request(request.owner(), outside.versions(&subject, false)).await?;
+            let mut deleted_versions = self.request(request.owner(), outside.versions(&subject, true)).await?;
             deleted_versions.retain(|version| versions.binary_search(version).is_err());
             Ok::<_, String>(SubjectVersions { subject, versions, deleted_versions })
         };
-        let all = self.request(outside.subjects()).await.map_err(|it| Code::Unavailable.because(it))?;
+        let all =
+            self.request(request.owner(), outside.subjects()).await.map_err(|it| Code::Unavailable.because(it))?;
         let page =
             Vec::from_iter(all.into_iter().filter(|it| it.as_str() > after && is_shown(it)).take(LISTED_MAX / 8));
         try_join_all(page.into_iter().map(describe)).await.map_err(|it| Code::Unavailable.because(it))
     }
 
-    pub(super) async fn ask_outside(self, name: &SchemaName) -> Result<Option<RegisteredSchema>, String> {
-        self.request(self.outside().ok_or("there is no outside registry")?.schema(name)).await
+    pub(super) async fn ask_outside(
+        self,
+        name: &SchemaName,
+        owner: Option<&Owner>,
+    ) -> Result<Option<RegisteredSchema>, String> {
+        self.request(owner, self.outside().ok_or("there is no outside registry")?.schema(name)).await
     }
 
-    async fn request<T>(self, request: BoxFuture<'_, Result<T, String>>) -> Result<T, String> {
-        let (_turn, began) = (self.node.schemas.requests.acquire().await, Instant::now());
+    async fn request<T>(self, owner: Option<&Owner>, request: BoxFuture<'_, Result<T, String>>) -> Result<T, String> {
+        let mut turn = self.node.schemas.requests.claim(owner);
+        turn.resize(1).await;
+        let began = Instant::now();
         let answer = request.await;
         time_registry(began.elapsed());
-        *self.node.schemas.outage.lock() = answer.as_ref().err().cloned();
+        match answer {
+            Ok(_) => *self.node.schemas.outage.lock() = None,
+            Err(_) => self.node.schemas.may_have_outage.store(true, Ordering::Relaxed),
+        }
         answer
     }
 
-    /// The answer for a check. Unless `needs_fresh`, a schema that is at hand is enough.
-    pub(super) async fn answer(
-        self,
-        name: SchemaName,
-        needs_fresh: bool,
-        owner: Option<Owner>,
-    ) -> Result<Answer, String> {
+    /// The answer for a check. The error is [`Code::NotPermitted`] if the client is over a limit.
+    pub(super) async fn answer(self, question: Question) -> Result<Answer, RegistryError> {
         if !self.is_outside() {
-            return self.own_answer(name, needs_fresh, owner).await.map_err(|error| error.text);
+            return self.own_answer(question).await;
         }
         let broker = Broker::of(Arc::clone(self.node));
+        let last = self.last_attempt(&question)?;
+        let deadline = question.deadline;
         // A task, because other requests wait for its turns, and its caller may not be polled.
-        let asking = tokio::spawn(async move { broker.schemas().outside_answer(name, needs_fresh, owner).await });
-        asking.await.map_err(|error| error.to_string())?
+        let asking = tokio::spawn(async move { broker.schemas().outside_answer(question, last).await });
+        let answer = timeout_at(deadline, asking).await.map_err(|_| late())?;
+        answer.unwrap_or_else(|error| Err(error.to_string())).map_err(|reason| Code::Unavailable.because(reason))
     }
 
     async fn own_answer(
         self,
-        name: SchemaName,
-        needs_fresh: bool,
-        owner: Option<Owner>,
+        Question { name, needs_fresh, owner, deadline }: Question,
     ) -> Result<Answer, RegistryError> {
         self.check_internal()?;
         let at_hand = || {
@@ -125,7 +145,7 @@ impl<'a> SchemaCalls<'a> {
         let (asked_at, (view, _, is_loaded)) = (Instant::now(), at_hand());
         let is_fresh = needs_fresh || !is_loaded || view.schema(&name).is_err();
         if is_fresh {
-            self.catch_up().await?;
+            timeout_at(deadline, self.catch_up()).await.map_err(|_| late())??;
         }
         let (view, end, _) = at_hand();
         // Holding a compiled schema makes sure that it need not be compiled again on this thread.
@@ -144,17 +164,30 @@ impl<'a> SchemaCalls<'a> {
         }
     }
 
-    async fn outside_answer(self, name: SchemaName, needs_fresh: bool, owner: Option<Owner>) -> Result<Answer, String> {
+    fn last_attempt(self, Question { name, owner, .. }: &Question) -> Result<LastAttempt, RegistryError> {
+        let mut lookups = self.node.schemas.lookups.lock();
+        let is_recent = |last: &Option<Attempt>| last.as_ref().is_some_and(|it| it.began.elapsed() < ASK_INTERVAL);
+        lookups.retain(|_, Lookup { last, .. }| {
+            Arc::strong_count(last) > 1 || last.try_lock().is_ok_and(|it| is_recent(&it))
+        });
+        if let Some(lookup) = lookups.get(name) {
+            return Ok(Arc::clone(&lookup.last));
+        }
+        let mut place = self.node.schemas.lookup_places.claim(owner.as_ref());
+        if !place.try_resize(1) {
+            return Err(Code::NotPermitted.because(place.refuse()));
+        }
+        let last = LastAttempt::default();
+        lookups.insert(name.clone(), Lookup { last: Arc::clone(&last), _place: place });
+        Ok(last)
+    }
+
+    async fn outside_answer(
+        self,
+        Question { name, needs_fresh, owner, .. }: Question,
+        last: LastAttempt,
+    ) -> Result<Answer, String> {
         let asked_at = Instant::now();
-        let last = {
-            let mut attempts = self.node.schemas.attempts.lock();
-            let is_recent = |last: &Option<Attempt>| last.as_ref().is_some_and(|it| it.began.elapsed() < ASK_INTERVAL);
-            attempts.retain(|_, last| Arc::strong_count(last) > 1 || last.try_lock().is_ok_and(|it| is_recent(&it)));
-            if attempts.len() >= ATTEMPTS_MAX && !attempts.contains_key(&name) {
-                return Err("too many schemas are being looked up".to_owned());
-            }
-            Arc::clone(attempts.entry(name.clone()).or_default())
-        };
         let mut last = last.lock().await;
         match last.clone() {
             Some(Attempt { began, result }) if began >= asked_at || !needs_fresh && matches!(result, Ok(Some(_))) => {
@@ -175,21 +208,21 @@ impl<'a> SchemaCalls<'a> {
     }
 
     async fn load_outside(self, name: &SchemaName, owner: Option<Owner>) -> Result<Option<Arc<Found>>, String> {
-        let Some(registered) = self.ask_outside(name).await? else { return Ok(None) };
+        let Some(registered) = self.ask_outside(name, owner.as_ref()).await? else { return Ok(None) };
         let is_compiled = self.node.schemas.compiled.lock().get(registered.id);
         let mut bundle = Ok(Bundle::new(registered.definition.clone()));
         while let Some(open) = bundle.as_mut().ok().filter(|_| is_compiled.is_none())
             && let Some(target) = open.missing()
         {
-            let found = self.ask_outside(&SchemaName::Version(target.clone())).await?;
+            let found = self.ask_outside(&SchemaName::Version(target.clone()), owner.as_ref()).await?;
             if let Err(invalid) = open.add(target, found.map(|it| it.definition)) {
                 bundle = Err(invalid.to_string());
             }
         }
         let node = Arc::clone(self.node);
-        let compiler = owner.clone();
-        let compile = move || node.schemas.with_compiled(registered, |_| bundle, compiler.as_ref());
-        let found = if is_compiled.is_some() { compile() } else { self.compute(owner.as_ref(), compile).await };
+        let compile = move || node.schemas.with_compiled(registered, |_| bundle, owner.as_ref());
+        // Other users may wait for the same answer, so this job must not wait behind those of one user.
+        let found = if is_compiled.is_some() { compile() } else { self.compute(None, compile).await };
         Ok(Some(Arc::new(found.map_err(|error| error.text)?)))
     }
 }
@@ -224,7 +257,8 @@ impl SchemaState {
         let known = self.compiled.lock().get(id);
         let mut schema = known.map_or_else(|| compile().map(Arc::new), Ok);
         if let Ok(schema) = &mut schema {
-            *schema = self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::Unavailable.because(full))?;
+            *schema =
+                self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::NotPermitted.because(full))?;
         }
         versions.sort();
         Ok(Found { id, versions, deleted_in: Vec::new(), schema })

@@ -116,9 +116,9 @@ impl SchemaCalls<'_> {
                 *followed = anew;
             }
         }
-        if state.outage.lock().is_some() {
-            // This only notes the outcome.
-            let _ = self.ask_outside(&SchemaName::Id(1)).await;
+        if state.may_have_outage.swap(false, Ordering::Relaxed) {
+            let answer = self.ask_outside(&SchemaName::Id(1), None).await;
+            *state.outage.lock() = answer.err();
         }
         if !matches!(state.config.source, RegistrySource::Internal) {
             let (member, own) = (&self.node.member, state.config.source.name());

@@ -238,6 +238,8 @@ impl Intake {
             Err(Unready::Waits) => {}
         }
         let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
+        // The earlier messages of this intake were requests of their own.
+        intake.time_max = intake.time_used + TIME_MAX;
         // Boxed, because every publish would carry the large future of this rare case.
         let running =
             intake.run(request.payload_bytes(), deadline, move |intake, walk| intake.look_at_all(walk, &copy));
@@ -350,7 +352,8 @@ impl Intake {
 
     #[cold]
     fn note_stop(&self, walk: &mut Walk, index: u32, stop: Stop) {
-        let accepts = self.rules.only_counts || self.lookups.broker.schemas().config().accepts_unjudged;
+        let accepts_outage = self.lookups.broker.schemas().config().accepts_unjudged;
+        let accepts = |name: &_| self.rules.only_counts || accepts_outage && self.lookups.is_outage(name);
         let (result, refusal) = match stop {
             Stop::Misfit(reason) if self.rules.only_counts => {
                 walk.counted.get_or_insert(reason);
@@ -358,7 +361,7 @@ impl Intake {
             }
             Stop::Misfit(reason) => (CheckResult::Refused, Some(PublishError::Schema { reason })),
             Stop::Needs(name) => match self.lookups.failure(&name) {
-                Some(_) if accepts => (CheckResult::Unjudged, None),
+                Some(_) if accepts(&name) => (CheckResult::Unjudged, None),
                 Some(reason) => (CheckResult::Unavailable, Some(PublishError::SchemaUnknown { reason: reason.into() })),
                 None => return walk.needs.extend((walk.needs.len() < NAMES_MAX).then_some(name)),
             },

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Owner;
-use liftbridge_schemas::{Answer, Find, PartRule};
+use liftbridge_schemas::{Answer, Code, Find, PartRule, RegistryError};
 use liftbridge_types::SchemaName;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
-use super::asking::ASK_INTERVAL;
+use super::asking::{ASK_INTERVAL, Question};
 use crate::broker::Broker;
 
 /// How long a request waits for the registry.
@@ -28,7 +28,7 @@ pub(super) struct Lookups {
     pub(super) broker: Broker,
     /// The client of the request. `None` for the server's own.
     pub(super) owner: Option<Owner>,
-    own: BTreeMap<SchemaName, Result<Answer, String>>,
+    own: BTreeMap<SchemaName, Result<Answer, RegistryError>>,
     /// Whether an answer of the last second counts as fresh.
     pub(super) trusts_recent: bool,
     pub(super) is_stalled: Option<watch::Sender<bool>>,
@@ -42,10 +42,15 @@ impl Lookups {
     /// Why there is no answer, if the registry was asked.
     pub(super) fn failure(&self, name: &SchemaName) -> Option<&str> {
         match self.own.get(name) {
-            Some(Err(reason)) => Some(reason),
+            Some(Err(error)) => Some(&error.text),
             None if self.own.len() >= ANSWERS_MAX => Some("the request names too many schemas"),
             _ => None,
         }
+    }
+
+    /// Whether the registry is the cause of that failure, and not a limit that the client has reached.
+    pub(super) fn is_outage(&self, name: &SchemaName) -> bool {
+        matches!(self.own.get(name), Some(Err(error)) if matches!(error.code, Code::Unavailable | Code::Elsewhere))
     }
 
     /// The answer for a client that may read only some subjects. A hidden schema looks like a missing one.
@@ -76,7 +81,7 @@ impl Lookups {
 
     /// Why some answer is missing, if one is.
     pub(super) fn any_failure(&self) -> Option<&str> {
-        self.own.values().find_map(|answer| answer.as_ref().err().map(String::as_str))
+        self.own.values().find_map(|answer| answer.as_ref().err().map(|error| error.text.as_str()))
     }
 
     /// Asks again, unless this request has done so, or the server's answer is younger.
@@ -93,12 +98,15 @@ impl Lookups {
     }
 
     /// Waits for a better answer about each name, or for a [failure](Self::failure).
-    pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, deadline: Instant) {
+    pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, mut deadline: Instant) {
+        // The time may have gone into waiting for a thread. A registry that has not failed yet must get its chance.
+        if self.any_failure().is_none() && !self.broker.schemas().is_outside() {
+            deadline = deadline.max(Instant::now() + STALL_TIME);
+        }
         let ask = async |name: SchemaName| {
             let needs_fresh = self.find(&name).is_some();
-            let answer =
-                timeout_at(deadline, self.broker.schemas().answer(name.clone(), needs_fresh, self.owner.clone())).await;
-            (name, answer.unwrap_or_else(|_| Err("the registry does not answer in time".to_owned())))
+            let question = Question { name: name.clone(), needs_fresh, owner: self.owner.clone(), deadline };
+            (name, self.broker.schemas().answer(question).await)
         };
         let tell = |is_stalled| self.is_stalled.iter().for_each(|sender| _ = sender.send_replace(is_stalled));
         let answers = {
@@ -126,9 +134,10 @@ impl Find for Lookups {
         let interval = if matches!(name, SchemaName::Latest(_)) { ASK_INTERVAL } else { REFRESH_INTERVAL };
         if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
             kept.refreshed_at = Instant::now();
-            let (broker, name) = (self.broker.clone(), name.clone());
-            let owner = self.owner.clone();
-            self.broker.node.runtime.spawn(async move { broker.schemas().answer(name, true, owner).await });
+            let broker = self.broker.clone();
+            let deadline = Instant::now() + PATIENCE;
+            let question = Question { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
+            self.broker.node.runtime.spawn(async move { broker.schemas().answer(question).await });
         }
         Some(Answer {
             found: kept.found.clone(),

@@ -7,9 +7,10 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::item::Values;
 use super::reader::Reader;
 use super::request::ReadRequest;
 use super::source::PATIENCE;
@@ -24,6 +25,9 @@ const STEP_BYTES: usize = 16 * 1024;
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
 /// The same for an empty page. A store that fails is reported earlier, after `storage.tiered.read.timeout`.
 const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(300);
+/// How long a page waits for a thread and for memory to decode its next value.
+const DECODE_PATIENCE: Duration = Duration::from_secs(20);
+
 /// An export is sent in pieces of about this size.
 const PIECE_BYTES_TARGET: usize = 64 * 1024;
 
@@ -37,7 +41,15 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
         && json.len() < PAGE_BYTES_TARGET
         && room.try_resize(json.len() / STEP_BYTES * STEP_BYTES)
     {
-        if reader.fill_without_archive().await? {
+        let filling = reader.fill_without_archive();
+        let filled =
+            if request.values == Values::Decoded { timeout(DECODE_PATIENCE, filling).await } else { Ok(filling.await) };
+        let has_item = match filled {
+            Ok(filled) => filled?,
+            Err(_) if count > 0 || !gaps.is_empty() => break,
+            Err(_) => return Err(room.refuse().into()),
+        };
+        if has_item {
             let is_gap = reader.is_gap_next() == Some(true);
             count += u64::from(!is_gap);
             let list = if is_gap { &mut gaps } else { &mut json };

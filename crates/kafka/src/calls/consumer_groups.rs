@@ -1,6 +1,7 @@
 //! `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe`, for groups of the type `consumer` (KIP-848).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use liftbridge_auth::Resource;
 use liftbridge_groups::kafka::{Beat, Catalog, Consumer, Group, Groups, Heard, Partition, Topic};
@@ -8,6 +9,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::consumer_group_describe::{self as describe, DescribedGroup};
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 use liftbridge_types::StreamId;
+use tokio::time::timeout;
 
 use super::acl_mapping::authorized_operations;
 use super::distinct;
@@ -16,6 +18,9 @@ use crate::failure::Failure;
 use crate::group_configs;
 use crate::session::Client;
 use crate::topics::topic_name;
+
+/// How long a heartbeat waits for an unchanged pattern to be matched again. The matching itself has a lower limit.
+const REMATCH_TIME_MAX: Duration = Duration::from_secs(6);
 
 impl Catalog for Client {
     fn find(&self, name: &str) -> Option<Topic> {
@@ -54,7 +59,7 @@ pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, n
 }
 
 async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
-    let Request { group_id, member_id, subscribed_topic_names, subscribed_topic_regex, .. } = &beat.request;
+    let Request { group_id, subscribed_topic_names, .. } = &beat.request;
     admit_member(client, group_id)?;
     if client.broker().queues().known(group_id).is_some_and(|queue| queue.is_share_group) {
         return Err(Failure::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} is not a consumer group.")));
@@ -66,14 +71,7 @@ async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
     // The pattern is matched between two visits of the groups, so that it holds up no other group.
-    let known = |groups: &Groups| Some(groups.get(group_id)?.consumers.with_id(member_id)?.profile.pattern.clone());
-    let pattern = match subscribed_topic_regex {
-        None if beat.request.member_epoch > 0 => client.context.peek_at_groups(group_id, known).await?,
-        sent => sent.clone(),
-    };
-    if let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty()) {
-        beat.matching = matching_topics(client, pattern).await?;
-    }
+    beat.matching = matching_topics(client, &beat).await?;
     let heard = client.context.with_groups(group_id, |groups| groups.consumer_heartbeat(&beat, client)).await?;
     heard.map_err(|code| match code {
         ErrorCode::UNSUPPORTED_ASSIGNOR => Failure::new(code, "the assignors are `uniform` and `range`"),
@@ -84,8 +82,32 @@ async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
     })
 }
 
+/// The topics that match the pattern of the member.
+async fn matching_topics(client: &Client, beat: &Beat) -> Result<Vec<String>, Failure> {
+    let Request { group_id, member_id, subscribed_topic_names, subscribed_topic_regex, .. } = &beat.request;
+    if subscribed_topic_regex.is_some() || beat.request.member_epoch <= 0 {
+        return topics_of_pattern(client, subscribed_topic_regex.clone().unwrap_or_default()).await;
+    }
+    let with_pattern = |groups: &Groups| {
+        let profile = &groups.get(group_id)?.consumers.with_id(member_id)?.profile;
+        (!profile.pattern.is_empty()).then(|| profile.clone())
+    };
+    let Some(known) = client.context.peek_at_groups(group_id, with_pattern).await? else { return Ok(Vec::new()) };
+    let matching = topics_of_pattern(client, known.pattern);
+    if subscribed_topic_names.is_some() {
+        return matching.await;
+    }
+    // A member must stay in its group while other work of its user has the threads. It gets new topics later.
+    let session_ms = u64::try_from(beat.session_timeout_ms).ok().filter(|ms| *ms > 0);
+    let patience = session_ms.map_or(REMATCH_TIME_MAX, |ms| REMATCH_TIME_MAX.min(Duration::from_millis(ms / 3)));
+    timeout(patience, matching).await.unwrap_or_else(|_| Ok(known.topics.into_iter().map(|topic| topic.name).collect()))
+}
+
 /// The listed topics whose whole name matches.
-async fn matching_topics(client: &Client, pattern: String) -> Result<Vec<String>, Failure> {
+async fn topics_of_pattern(client: &Client, pattern: String) -> Result<Vec<String>, Failure> {
+    if pattern.is_empty() {
+        return Ok(Vec::new());
+    }
     let matching = client.matching(pattern, client.listed_topics()?, |stream| stream.name.as_str()).await?;
     Ok(matching.iter().map(|stream| stream.name.as_str().to_owned()).collect())
 }

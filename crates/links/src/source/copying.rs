@@ -32,6 +32,9 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
 const PART_BYTES_MAX: usize = 64 * 1024;
 const SLOTS_MAX: usize = 100_000;
+/// How long a read waits for its memory. Then the link's status gets the reason.
+const MEMORY_PATIENCE: Duration = Duration::from_secs(10);
+
 /// About the memory of the task of one partition.
 const TASK_BYTES: usize = 4096;
 
@@ -145,6 +148,10 @@ fn refused(refusal: impl Display) -> Trouble {
     State::Refused.because(format_args!("the source refuses: {refusal}"))
 }
 
+fn no_room(memory: &Claim) -> Trouble {
+    waiting(format_args!("the source says: {}", memory.refuse()))
+}
+
 fn memory_bytes(want: &CopyWant) -> usize {
     size_of::<CopyWant>() + want.stream.len() + want.gaps.as_ref().map_or(0, |it| size_of_val(&it.gaps[..]))
 }
@@ -155,7 +162,7 @@ impl Sender {
         let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream)).map_err(refused)?;
         let mut memory = self.caller.claim();
         if !memory.try_resize(TASK_BYTES + memory_bytes(&want)) {
-            return Err(waiting(format_args!("the source says: {}", memory.refuse())));
+            return Err(no_room(&memory));
         }
         Ok(Admitted { want, allowed, _memory: memory })
     }
@@ -303,7 +310,7 @@ impl Sender {
         let mut turn = self.turn.lock().await;
         let bytes_max = self.room(&turn).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
         let mut memory = self.caller.claim_for_deliveries();
-        memory.resize(bytes_max).await;
+        timeout(MEMORY_PATIENCE, memory.resize(bytes_max)).await.map_err(|_| no_room(&memory))?;
         let read = match led.read_for_copy(start, bytes_max, reader).await {
             Ok(read) if read.is_on_its_way => {
                 drop(turn);

@@ -293,7 +293,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, queue: billing}
             exp_annotations:
-              summary: The owner of a queue lacks a right for its retries or dead letters.
+              summary: A queue cannot copy its retries or dead letters.
               description: Failed messages of billing wait, and retention can remove them.
               runbook_url: docs/alerts.md#liftbridgequeueblocked
 

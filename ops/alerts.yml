@@ -181,11 +181,13 @@ groups:
           runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
 
       - alert: LiftbridgeQueueBlocked
-        expr: max by (job, queue) (liftbridge_queue_blocked) > 0
+        expr: >-
+          max by (job, queue) (liftbridge_queue_blocked) > 0
+          or max by (job, queue) (liftbridge_queue_copies_stuck) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The owner of a queue lacks a right for its retries or dead letters.
+          summary: A queue cannot copy its retries or dead letters.
           description: "Failed messages of {{ $labels.queue }} wait, and retention can remove them."
           runbook_url: docs/alerts.md#liftbridgequeueblocked
 

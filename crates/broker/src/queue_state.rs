@@ -42,11 +42,15 @@ impl LedQueues {
         self.all.lock().get(&id).cloned()
     }
 
+    /// The queues that are at work here.
+    pub(crate) fn loaded(&self) -> Vec<Arc<LedQueue>> {
+        self.all.lock().values().cloned().collect()
+    }
+
     /// One line for operators if messages have waited for their copies for too long. It names no queue. It is only a
     /// warning, because any user can cause it with a queue of its own.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let queues = Vec::from_iter(self.all.lock().values().cloned());
-        let count = queues.iter().filter(|queue| queue.is_stuck()).count();
+        let count = self.loaded().iter().filter(|queue| queue.is_stuck()).count();
         (count > 0).then(|| {
             format!(
                 "{WARNING_PREFIX}{count} of its queues have not been able to copy failed messages for a minute: see \

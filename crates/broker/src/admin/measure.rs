@@ -48,6 +48,7 @@ impl AdminCalls<'_> {
             show_lags(&measured);
             let loads = Arc::clone(&self.node.queues.measured.lock());
             super::queue_metrics::show_queues(&loads);
+            super::queue_metrics::show_stuck_copies(&self.node.queues);
             super::schema_metrics::show_checks(self.node);
             super::link_metrics::show_links(&self.node.linked_streams());
         }

@@ -5,12 +5,14 @@ use liftbridge_partition::as_gauge;
 use liftbridge_queues::Reason;
 use metrics::{Label, Unit};
 
+use crate::queue_state::LedQueues;
 use crate::reports::QueueLoad;
 
 const BACKLOG: &str = "liftbridge_queue_backlog";
 const OPEN: &str = "liftbridge_queue_open";
 const LEAVING: &str = "liftbridge_queue_leaving";
 const BLOCKED: &str = "liftbridge_queue_blocked";
+const COPIES_STUCK: &str = "liftbridge_queue_copies_stuck";
 const OLDEST_OPEN: &str = "liftbridge_queue_oldest_open_seconds";
 const GIVEN: &str = "liftbridge_queue_given_total";
 const ACKED: &str = "liftbridge_queue_acked_total";
@@ -44,7 +46,15 @@ pub(super) fn show_queues(loads: &[QueueLoad]) {
     }
 }
 
+/// Only a leader of its partitions knows that copies of a queue fail.
+pub(super) fn show_stuck_copies(queues: &LedQueues) {
+    for queue in queues.loaded().iter().take(LOADS_MAX) {
+        metrics::gauge!(COPIES_STUCK, "queue" => queue.name()).set(u8::from(queue.is_stuck()));
+    }
+}
+
 fn describe() {
+    metrics::describe_gauge!(COPIES_STUCK, "1 if retries or dead letters of the queue have failed here for a minute.");
     metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never given, by queue and stream.");
     metrics::describe_gauge!(OPEN, Unit::Count, "Messages that a queue has given and that are not done.");
     metrics::describe_gauge!(LEAVING, Unit::Count, "Open messages that wait for their copy in the dead letter stream.");

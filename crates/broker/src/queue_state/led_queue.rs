@@ -178,7 +178,11 @@ impl LedQueue {
         self.stored.notify_waiters();
     }
 
-    pub(super) fn is_stuck(&self) -> bool {
+    pub(crate) fn name(&self) -> String {
+        self.led.lock().queue.name.to_string()
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
         self.led.lock().troubles.range(Work::DeadLetters..).any(|(_, trouble)| trouble.since.elapsed() >= STUCK_AFTER)
     }
 }

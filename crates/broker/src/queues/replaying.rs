@@ -134,6 +134,8 @@ impl QueueCalls<'_> {
         } else {
             self.reopen(queue, &letters).await?
         };
+        // A queue with reports needs no originals, so it leaves a letter for other reasons than a lost one.
+        let publishes = publishes && !queue.settings().reports;
         let mut copies = Vec::new();
         for letter in letters {
             let (offset, origin) = (letter.record.offset, &letter.letter.origin);
@@ -202,7 +204,8 @@ impl QueueCalls<'_> {
         Ok(gone)
     }
 
-    /// Copies the letters to the retry stream. Returns the offsets of those that are about a wrong report.
+    /// Copies the letters to the retry stream. Returns the offsets of those that are about a wrong report, or that do
+    /// not fit its schema.
     async fn retry(
         self,
         on_behalf: &OnBehalf,
@@ -211,13 +214,18 @@ impl QueueCalls<'_> {
     ) -> Result<BTreeSet<Offset>, QueueError> {
         let (target, mut copies) = (retry_stream(queue.name.as_str()), Vec::new());
         let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
+        let mut left = BTreeSet::from_iter(wrong.iter().map(|found| found.record.offset));
         for found in right {
             let copy = RetryMark { origin: found.letter.origin.clone(), tries: 1 }
                 .copy_of(&found.record, &self.copy_id(queue, found));
-            copies.push(self.copy_to(on_behalf, queue, &target, copy).await.map_err(QueueError::unavailable)?);
+            match self.copy_to(on_behalf, queue, &target, copy).await {
+                Ok(copy) => copies.push(copy),
+                Err(CopyError::Misfit(_)) => drop(left.insert(found.record.offset)),
+                Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
+            }
         }
         try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
-        Ok(wrong.iter().map(|found| found.record.offset).collect())
+        Ok(left)
     }
 
     async fn scan(

@@ -53,6 +53,18 @@ impl Caller {
         Ok(outcome)
     }
 
+    /// Records a request that has passed as data, and may have been an operator's change. It is never delayed or
+    /// refused for that, so beyond the quota `changes` it gets no record.
+    pub fn record_as_change(&self, request: &impl Change) {
+        let mut changes = self.meter(Limit::Changes);
+        if changes.settle().is_none() {
+            changes.owe(1);
+            let mut record = self.begin_record(request.call(), request.need().resource);
+            record.after = request.details();
+            record.succeed();
+        }
+    }
+
     /// The local socket stays usable without an audit log, because a repair may need it.
     pub(crate) fn admit_change(&self, request: &impl Governed) -> Result<(), Refusal> {
         // The record of the change stands for this decision, so it is not counted as `data`.

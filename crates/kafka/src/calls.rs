@@ -12,6 +12,7 @@ mod fetch_racks;
 mod fetch_session;
 mod group_admin;
 mod group_members;
+mod group_moves;
 mod group_offsets;
 mod list_offsets;
 mod metadata;
@@ -44,6 +45,7 @@ use liftbridge_pool::{ALLOWANCE_BYTES, Claim};
 
 use crate::session::{Client, Closing, Session};
 pub(crate) use fetch_session::{FetchSession, SessionBytes};
+pub(crate) use group_moves::LatestMoves;
 pub(crate) use sequences::Sequences;
 
 /// The response to one request.

@@ -12,9 +12,10 @@ use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
 use liftbridge_broker::{AgreedStream, Broker};
 use liftbridge_gate::{Caller, Delay, Meter, Need, Pass, Visitor};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::calls::{FetchSession, Sequences};
+use crate::calls::{FetchSession, LatestMoves, Sequences};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::name_pattern::NamePattern;
@@ -61,6 +62,7 @@ pub(crate) struct Client {
     /// No request is read until it is over.
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
+    pub(crate) latest_moves: Mutex<LatestMoves>,
     pub(crate) fetch_session: FetchSession,
     /// When a fetch was last answered with a follower to read from.
     pub(crate) sent_away_at: Option<tokio::time::Instant>,
@@ -147,6 +149,7 @@ impl Session {
             fetched: caller.meter(Limit::Fetch),
             requests,
             sequences: Sequences::default(),
+            latest_moves: Mutex::default(),
             sent_away_at: None,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,

@@ -27,10 +27,10 @@ use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use liftbridge_transactions::JoinTransaction;
 use liftbridge_types::PartitionId;
 
-use super::distinct;
 use super::group_admin::audited;
 use super::group_members::{admit_member, admit_question};
 use super::transactions::{admit_name, denied, participant_of_group, producer_of};
+use super::{distinct, group_moves};
 use crate::failure::Failure;
 use crate::session::Client;
 
@@ -85,34 +85,22 @@ pub(super) async fn commit(client: &Client, request: offset_commit::Request, ver
     };
     let group = &request.group_id;
     let store = |offsets: Vec<((String, i32), Committed)>| async move {
-        let is_move = committer.member_id.is_empty() && is_moved_by_operator(client, group).await?;
+        let is_move = committer.member_id.is_empty() && group_moves::is_move(client, group).await?;
         let positions = offsets.iter().map(|((stream, partition), committed)| NewPosition {
             stream,
             partition: *partition,
             next: Some(committed.offset),
         });
         let change = is_move.then(|| ChangeKafkaGroup::new(group, GroupChange::Move, positions));
-        let storing = client.context.with_groups(group, move |groups| groups.commit(group, committer, offsets));
-        match change {
-            Some(change) => Ok(audited(client, change, async { storing.await? }).await),
-            None => storing.await,
+        let codes = client.context.with_groups(group, move |groups| groups.commit(group, committer, offsets)).await?;
+        if let Some(change) = change.filter(|_| codes.is_ok()) {
+            client.caller.record_as_change(&change);
         }
+        Ok(codes)
     };
     let topics =
         commit_topics(client, admit_member(client, group), request.topics, version >= IDS_VERSION, store).await;
     offset_commit::Response { topics, throttle_time_ms: 0 }
-}
-
-/// Kafka's tools move a group by a commit without a member. A consumer that assigns its partitions itself sends the same
-/// request, but its group has never had members, and it does not have the default name of Java's admin client.
-async fn is_moved_by_operator(client: &Client, group: &str) -> Result<bool, ErrorCode> {
-    if client.caller.client_id().is_some_and(|id| id.starts_with("adminclient-")) {
-        return Ok(true);
-    }
-    client
-        .context
-        .peek_at_groups(group, |groups| groups.get(group).is_some_and(|it| !it.protocol_type.is_empty()))
-        .await
 }
 
 pub(super) async fn commit_in_transaction(

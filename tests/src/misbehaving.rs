@@ -7,7 +7,7 @@
 //! | `script`, `requests` | what the clients of one row send at one door |
 //! | `crowd`, `http2` | sends that on raw sockets |
 //! | `user` | publishes and reads at every door |
-//! | `site` | the streams, users and rules of the servers |
+//! | `site`, `schemas` | the streams, users, rules and schemas of the servers |
 //! | `doors`, `kafka` | connections and logins |
 
 mod crowd;
@@ -15,6 +15,7 @@ mod doors;
 mod http2;
 mod kafka;
 mod requests;
+mod schemas;
 mod script;
 mod site;
 mod table;
@@ -25,7 +26,7 @@ pub use doors::{Door, Doors, Login};
 pub use kafka::KafkaLink;
 pub use script::Scale;
 pub use site::{Mode, Role, Site, with_all_doors};
-pub use table::{ROWS, Row};
+pub use table::{ROWS, Row, Tier, Work};
 pub use user::{HttpLink, LARGER_BYTES, SMALL_BYTES, User};
 
 /// The reason why a request failed.

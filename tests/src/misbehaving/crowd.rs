@@ -62,7 +62,13 @@ impl Crowd {
     pub fn start(site: &Site, row: &Row, doors: &[Door], roles: &[Role]) -> Self {
         let (tally, files) = (Arc::new(Tally::default()), Arc::new(Semaphore::new(files_max())));
         let groups = roles.iter().flat_map(|role| doors.iter().map(move |door| (role, door))).map(|(role, door)| {
-            let sender = Sender { door: *door, login: role.login(), partition: site.partition, scale: site.scale };
+            let sender = Sender {
+                door: *door,
+                login: role.login(),
+                partition: site.partition,
+                scale: site.scale,
+                source: site.source.clone(),
+            };
             Arc::new(Group {
                 script: (row.script)(&sender),
                 sender,
@@ -177,14 +183,14 @@ impl Group {
         self.tally.dialing.fetch_sub(1, Relaxed);
         let stream = dialed?;
         self.tally.connected.fetch_add(1, Relaxed);
-        let Opening::Complete(query) = &self.script.opening else { return Ok(Box::new(stream)) };
+        let Opening::Complete(path) = &self.script.opening else { return Ok(Box::new(stream)) };
         let mut socket = self.doors.secure(door, stream).await?;
         match door {
             Door::Grpc | Door::Http1 | Door::Http2 => {}
             Door::Kafka => socket = KafkaLink::over(socket, login).await?.socket,
             Door::Nats => greet_nats(&mut socket, login, "").await?,
             Door::WebSocket => {
-                send(&mut socket, &self.sender.upgrade(query)).await?;
+                send(&mut socket, &self.sender.upgrade(path)).await?;
                 // A client that is refused sends its frames all the same.
                 read_until(&mut socket, "\r\n\r\n").await?;
             }

@@ -16,13 +16,15 @@ use super::site::{NOISE, QUEUE, WIDE};
 use crate::api::wire;
 
 /// A misbehaving client at one door.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub(super) door: Door,
     pub(super) login: Option<Login>,
     /// The partition of [`WIDE`] that has the backlog.
     pub(super) partition: i32,
     pub(super) scale: Scale,
+    /// What the cluster tells a link about itself and its streams.
+    pub(super) source: v1::SourceDescription,
 }
 
 impl Sender {
@@ -63,9 +65,8 @@ impl Sender {
 
     /// The same for any service.
     pub(super) fn call_at(&self, path: &str, message: &[u8]) -> Request {
-        let length = u32::try_from(message.len()).expect("a request is below 4 GiB").to_be_bytes();
         let head = self.head("POST", path, &[("content-type", "application/grpc")]);
-        Request { head, body: [&[0][..], &length, message].concat().into(), ends: true }
+        Request { head, body: grpc_message(message).into(), ends: true }
     }
 
     pub(super) fn metadata(&self, streams: Vec<String>) -> Request {
@@ -79,7 +80,7 @@ impl Sender {
 
     /// A read by HTTP.
     pub(super) fn read(&self, query: &str, accept: &str) -> Request {
-        self.get(&format!("/v1/streams/{WIDE}/messages?{query}"), &[("accept", accept)])
+        self.get(&messages_path(WIDE, query), &[("accept", accept)])
     }
 
     /// A take from the queue, which waits as long as it may.
@@ -96,15 +97,21 @@ impl Sender {
         Request { head: self.head("GET", path, headers), body: Bytes::new(), ends: true }
     }
 
+    /// A complete `POST`.
+    pub(super) fn post_whole(&self, path: &str, body: String) -> Request {
+        let head = self.head("POST", path, &[("content-length", &body.len().to_string())]);
+        Request { head, body: body.into(), ends: true }
+    }
+
     /// The request that opens a WebSocket.
-    pub(super) fn upgrade(&self, query: &str) -> Bytes {
+    pub(super) fn upgrade(&self, path: &str) -> Bytes {
         let headers = [
             ("connection", "upgrade"),
             ("upgrade", "websocket"),
             ("sec-websocket-version", "13"),
             ("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA=="),
         ];
-        self.head("GET", &format!("/v1/streams/{WIDE}/messages?{query}"), &headers)
+        self.head("GET", path, &headers)
     }
 
     fn post(&self, bytes: usize, headers: &[(&str, &str)]) -> Bytes {
@@ -132,6 +139,17 @@ impl Sender {
         }
         block.into()
     }
+}
+
+/// The path of a read by HTTP or WebSocket.
+pub(super) fn messages_path(stream: &str, query: &str) -> String {
+    format!("/v1/streams/{stream}/messages?{query}")
+}
+
+/// A message with the prefix that it has in the body of a gRPC call.
+pub(super) fn grpc_message(message: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(message.len()).expect("a request is below 4 GiB").to_be_bytes();
+    [&[0][..], &length, message].concat()
 }
 
 /// A request of these bytes.

@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 
+use super::requests::messages_path;
+use super::site::WIDE;
+
 const MIB: usize = 1024 * 1024;
 
 /// How much the misbehaving clients do at each door.
@@ -21,6 +24,10 @@ pub struct Scale {
     pub names: usize,
     /// The bytes that a reader finds in the log.
     pub backlog_bytes: usize,
+    /// The size of a costly schema and of a costly value. The work for them grows with its square.
+    pub schema_items: usize,
+    /// The tiny messages in the log that decode to megabytes.
+    pub expanding_messages: usize,
 }
 
 impl Scale {
@@ -37,6 +44,8 @@ impl Scale {
             bytes: 1024 * MIB,
             names: 400_000,
             backlog_bytes: 64 * MIB,
+            schema_items: 50_000,
+            expanding_messages: 1000,
         }
     }
 }
@@ -55,7 +64,7 @@ pub(super) struct Request {
 pub(super) enum Opening {
     /// Only TCP.
     Nothing,
-    /// TLS, and the greeting and the login of the protocol. A WebSocket has this query.
+    /// TLS, and the greeting and the login of the protocol. A WebSocket has this path and query.
     Complete(String),
 }
 
@@ -84,7 +93,7 @@ pub(super) struct Script {
 impl Script {
     /// Connections that each send one of these requests once.
     pub(super) fn new(connections: usize, requests: impl Into<Vec<Request>>) -> Self {
-        let opening = Opening::Complete("partition=0&credit=0".to_owned());
+        let opening = Opening::Complete(messages_path(WIDE, "partition=0&credit=0"));
         Self { connections, opening, requests: requests.into(), repeats: 1, manner: Manner::Brisk }
     }
 

@@ -7,11 +7,14 @@ use std::time::{Duration, Instant};
 
 use liftbridge_auth::{AccessMode, Password, Rule, UserWrite, Verifiers};
 use liftbridge_client::QueueChanges;
+use liftbridge_proto::v1;
+use liftbridge_proto::v1::links_client::LinksClient;
 
 use super::Failure;
 use super::crowd::Crowd;
 use super::doors::{Doors, Login};
 use super::requests::lines;
+use super::schemas::{self, CHOICES, INVOICES, NULLS, NULLS_QUEUE};
 use super::script::Scale;
 use crate::api::{self, Client, wire};
 use crate::server::{Options, Server, next_check, within};
@@ -21,6 +24,8 @@ pub(super) const WIDE: &str = "wide";
 pub(super) const WIDE_PARTITIONS: i32 = 32;
 /// Their queue on it.
 pub(super) const QUEUE: &str = "jobs";
+/// Their group, which has no members.
+pub(super) const GROUP: &str = "readers";
 /// Their subject, which no stream stores.
 pub(super) const NOISE: &str = "noise";
 /// The stream of the well-behaved user.
@@ -38,10 +43,16 @@ const RULES: &[&str] = &[
     "allow ops all cluster",
     "allow ada read,write stream:orders",
     "allow ada read,write stream:chat",
+    "allow ada read,write stream:invoices",
     "allow ada read,write subject:news",
     "allow ada read subject:_INBOX.>",
     "allow eve read,write stream:wide",
-    "allow eve JoinConsumerGroup group:jobs",
+    "allow eve read stream:nulls",
+    "allow eve write stream:choices",
+    "allow eve write subject:choices",
+    "allow eve JoinConsumerGroup,DescribeConsumerGroups group:jobs",
+    "allow eve JoinConsumerGroup group:null-jobs",
+    "allow eve all group:readers",
     "allow eve read,write subject:noise",
     "allow eve read subject:noise.>",
 ];
@@ -103,6 +114,8 @@ pub struct Site {
     /// A partition of [`WIDE`] that the same server leads. It has the backlog.
     pub(super) partition: i32,
     pub(super) scale: Scale,
+    /// What the cluster tells a link about itself and its streams.
+    pub(super) source: v1::SourceDescription,
     processes: Vec<u32>,
 }
 
@@ -116,7 +129,8 @@ impl Site {
     ) -> Result<Self, Failure> {
         let mut client = Client::new(Doors::of(servers[0], authority).channel().await?);
         let replication_factor = i32::try_from(servers.len())?;
-        for (name, partitions) in [(WIDE, WIDE_PARTITIONS), (ORDERS, 1), (CHAT, 1), (NEWS, 1)] {
+        for name in [WIDE, ORDERS, CHAT, NULLS, CHOICES, INVOICES, NEWS] {
+            let partitions = if name == WIDE { WIDE_PARTITIONS } else { 1 };
             let request = wire::CreateStreamRequest { partitions, replication_factor, ..api::stream(name) };
             client.create_stream(request).await?;
         }
@@ -140,16 +154,16 @@ impl Site {
         for _ in 0..scale.backlog_bytes / BACKLOG_MESSAGE_BYTES {
             within("an ack", client.publish(message.clone())).await?;
         }
-        // Its members use up no message, so each row finds the whole backlog.
-        let changes =
-            QueueChanges::new().streams([WIDE]).tries(1000).retry([Duration::ZERO]).set("dead-letter", "drop");
-        let changes = changes.lock(Duration::from_secs(1));
-        liftbridge_client::Client::local(&server.data).connect().await?.create_queue(QUEUE, changes).await?;
+        schemas::prepare(doors.channel().await?, scale).await?;
+        create_queue(server, QUEUE, WIDE).await?;
+        create_queue(server, NULLS_QUEUE, NULLS).await?;
+        let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], known_version: 0 };
+        let source = LinksClient::new(doors.channel().await?).describe(all_streams).await?.into_inner();
         if mode == Mode::Enforce {
             enforce(server).await?;
         }
         let processes = servers.iter().map(|server| server.process_id()).collect();
-        Ok(Self { doors, login: (mode == Mode::Enforce).then_some(ADA), partition, scale, processes })
+        Ok(Self { doors, login: (mode == Mode::Enforce).then_some(ADA), partition, scale, source, processes })
     }
 
     /// The most resident memory that one of the servers had since the last call.
@@ -191,6 +205,14 @@ impl Site {
 fn is_running(thread: &Path) -> bool {
     let stat = fs::read_to_string(thread.join("stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'D']))
+}
+
+/// Its members use up no message, so each row finds the whole backlog.
+async fn create_queue(server: &Server, name: &str, stream: &str) -> Result<(), Failure> {
+    let changes = QueueChanges::new().streams([stream]).tries(1000).retry([Duration::ZERO]).set("dead-letter", "drop");
+    let changes = changes.lock(Duration::from_secs(1));
+    liftbridge_client::Client::local(&server.data).connect().await?.create_queue(name, changes).await?;
+    Ok(())
 }
 
 async fn enforce(server: &Server) -> Result<(), Failure> {

@@ -1,10 +1,15 @@
 //! The ways to misbehave. A new way is one row and its script.
 
+mod administration;
+mod links;
+mod schemas;
+mod transactions;
+
 use liftbridge_kafka_codec::messages::{api_versions, describe_configs, metadata};
 
 use super::doors::Door::{self, Grpc, Http1, Http2, Kafka, Nats, WebSocket};
 use super::kafka::fetch_from;
-use super::requests::{Sender, lines, of_kafka, raw};
+use super::requests::{Sender, lines, messages_path, of_kafka, raw};
 use super::script::{Manner, Opening, Request, Script};
 use super::site::{BACKLOG_MESSAGE_BYTES, NOISE, WIDE, WIDE_PARTITIONS};
 use crate::api::wire::StartPosition;
@@ -29,12 +34,44 @@ pub struct Row {
     pub doors: &'static [Door],
     /// Whether the clients hold subscriptions, for which a server may take more memory.
     pub subscribes: bool,
+    /// What a server computes for the clients.
+    pub work: Work,
+    /// Which test runs the row with small limits.
+    pub tier: Tier,
     pub(super) script: fn(&Sender) -> Script,
+}
+
+/// The kinds of work for which the manual allows a server different amounts of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// The work grows only with the size of the requests.
+    Plain,
+    /// The clients keep threads for costly work busy.
+    Costly,
+    /// The costly work also needs compiled schemas.
+    WithSchemas,
+}
+
+/// The groups of tests in CI.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    /// The row runs for every change.
+    Quick,
+    /// The row keeps a debug build busy for seconds.
+    Slow,
 }
 
 impl Row {
     const fn new(name: &'static str, doors: &'static [Door], script: fn(&Sender) -> Script) -> Self {
-        Self { name, doors, subscribes: false, script }
+        Self { name, doors, subscribes: false, work: Work::Plain, tier: Tier::Quick, script }
+    }
+
+    const fn causing(self, work: Work) -> Self {
+        Self { work, ..self.slow() }
+    }
+
+    const fn slow(self) -> Self {
+        Self { tier: Tier::Slow, ..self }
     }
 
     const fn subscribing(self) -> Self {
@@ -60,6 +97,19 @@ pub const ROWS: &[Row] = &[
     Row::new("waiting reads", &[Http1, Http2, Kafka], waiting_reads).subscribing(),
     Row::new("unread takes from a queue", &[Grpc, Http1, Http2], unread_takes).subscribing(),
     Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats], subscriptions).subscribing(),
+    Row::new("many transactional names", &[Grpc, Kafka], transactions::many_names).slow(),
+    Row::new("costly patterns of transactions", &[Kafka], transactions::costly_patterns).causing(Work::Costly),
+    Row::new("unread lists", &[Grpc, Http1, Http2, Kafka], administration::lists),
+    Row::new("moves of a group", &[Grpc, Http1, Http2], administration::moves).slow(),
+    Row::new("unread copies for a link", &[Grpc], links::own_copies).subscribing().slow(),
+    Row::new("unread refusals for a link", &[Grpc], links::foreign_copies).slow(),
+    Row::new("many patterns of a link", &[Grpc], links::many_patterns).causing(Work::Costly),
+    Row::new("compatibility checks", &[Grpc, Http1, Http2], schemas::compatibility_checks).causing(Work::WithSchemas),
+    Row::new("costly checked publishes", &[Grpc, Http1, Http2, Kafka, Nats], schemas::checked_publishes)
+        .causing(Work::WithSchemas),
+    Row::new("unread decoded messages", &[Http1, Http2, WebSocket], schemas::decoded_reads).causing(Work::WithSchemas),
+    Row::new("unread decoded takes", &[Http1, Http2], schemas::decoded_takes).causing(Work::WithSchemas),
+    Row::new("searches in the console", &[Http1, Http2], schemas::searches).causing(Work::WithSchemas),
 ];
 
 /// Every other connection sends one byte, with which a request can begin at each door.
@@ -171,7 +221,9 @@ fn unread_messages(sender: &Sender) -> Script {
             let requests = forms.map(|form| sender.read(&all, form));
             Script { repeats: 2, ..Script::new(connections / 2, requests) }
         }
-        WebSocket => Script { opening: Opening::Complete(all), ..Script::new(connections / 2, [raw("")]) },
+        WebSocket => {
+            Script { opening: Opening::Complete(messages_path(WIDE, &all)), ..Script::new(connections / 2, [raw("")]) }
+        }
         Kafka => {
             Script { repeats: 8, ..Script::new(connections, [of_kafka(&fetch_from(WIDE, sender.partition, 0, 1))]) }
         }
@@ -208,9 +260,10 @@ fn subscriptions(sender: &Sender) -> Script {
     let reads = count.div_ceil(WIDE_PARTITIONS.unsigned_abs() as usize);
     match sender.door {
         Grpc => spread(sender, vec![sender.subscribe(StartPosition::NewOnly)], count),
-        WebSocket => {
-            Script { opening: Opening::Complete("from=new".to_owned()), ..spread(sender, vec![raw("")], reads) }
-        }
+        WebSocket => Script {
+            opening: Opening::Complete(messages_path(WIDE, "from=new")),
+            ..spread(sender, vec![raw("")], reads)
+        },
         Nats => {
             let operations: String = (0..count).map(|sid| format!("SUB {NOISE}.{sid} {sid}\r\n")).collect();
             Script::new(FEW, [raw(operations)])

@@ -34,6 +34,8 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(8);
 pub struct User<'a> {
     site: &'a Site,
     links: Vec<Option<Link>>,
+    /// The connection for the registry and the checked stream.
+    schemas_link: Option<HttpLink>,
     message_count: u64,
 }
 
@@ -48,7 +50,7 @@ enum Link {
 impl<'a> User<'a> {
     /// A user without connections.
     pub fn new(site: &'a Site) -> Self {
-        Self { site, links: Door::ALL.iter().map(|_| None).collect(), message_count: 0 }
+        Self { site, links: Door::ALL.iter().map(|_| None).collect(), schemas_link: None, message_count: 0 }
     }
 
     /// Publishes and reads a message of this size at all doors at the same time. Returns for each door how long that
@@ -69,6 +71,25 @@ impl<'a> User<'a> {
             }
         });
         join_all(visits).await
+    }
+
+    /// Uses the registry, publishes a row to a checked stream, and reads it decoded. Returns what failed.
+    pub async fn use_schemas(&mut self) -> Result<(), String> {
+        self.message_count += 1;
+        let requests = async {
+            let mut link = match self.schemas_link.take() {
+                Some(link) => link,
+                None => HttpLink::open(&self.site.doors, Door::Http1, self.site.login).await?,
+            };
+            link.exchange_invoice(self.message_count).await?;
+            self.schemas_link = Some(link);
+            Ok::<(), Failure>(())
+        };
+        let what = "the use of the registry and of a checked stream";
+        match timeout(REQUEST_TIME_MAX, requests).await {
+            Ok(outcome) => outcome.map_err(|error| format!("{what} failed: {error:?}")),
+            Err(_) => Err(format!("{what} did not happen within {REQUEST_TIME_MAX:?}")),
+        }
     }
 }
 

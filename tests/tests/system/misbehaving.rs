@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use liftbridge_tests::cluster::{Cluster, Member};
 use liftbridge_tests::misbehaving::{
-    Crowd, Door, LARGER_BYTES, Mode, ROWS, Role, Row, SMALL_BYTES, Scale, Site, User, with_all_doors,
+    Crowd, Door, LARGER_BYTES, Mode, ROWS, Role, Row, SMALL_BYTES, Scale, Site, Tier, User, Work, with_all_doors,
 };
 use liftbridge_tests::server::{Options, Server};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -53,6 +53,8 @@ struct Form {
     has_tls: bool,
     has_small_limits: bool,
     scale: Scale,
+    /// Only the rows of these tiers run.
+    tiers: &'static [Tier],
     /// How long misbehaving clients may keep the server busy before their row ends.
     row_time_max: Duration,
 }
@@ -60,6 +62,16 @@ struct Form {
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "measures memory and processor time in /proc")]
 async fn no_client_hurts_another() {
+    check_with_small_limits(&[Tier::Quick]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: each row keeps all processors busy for seconds"]
+async fn no_client_hurts_another_with_costly_work() {
+    check_with_small_limits(&[Tier::Slow]).await;
+}
+
+async fn check_with_small_limits(tiers: &'static [Tier]) {
     let scale = Scale {
         connections_beyond_limit: 72,
         connections: 12,
@@ -68,9 +80,17 @@ async fn no_client_hurts_another() {
         bytes: 40 << 20,
         names: 30_000,
         backlog_bytes: 1 << 20,
+        schema_items: 5000,
+        expanding_messages: 200,
     };
-    let form =
-        Form { server_count: 1, has_tls: false, has_small_limits: true, scale, row_time_max: Duration::from_secs(2) };
+    let form = Form {
+        server_count: 1,
+        has_tls: false,
+        has_small_limits: true,
+        scale,
+        tiers,
+        row_time_max: Duration::from_secs(2),
+    };
     assert_no_faults(&join_all([Mode::Enforce, Mode::Open].map(|mode| faults_of(&form, mode))).await.concat());
 }
 
@@ -78,7 +98,8 @@ async fn no_client_hurts_another() {
 #[ignore = "takes minutes, gigabytes and all open files"]
 async fn no_client_hurts_another_with_default_limits_three_servers_and_tls() {
     let (scale, row_time_max) = (Scale::full(), Duration::from_secs(15));
-    let form = Form { server_count: 3, has_tls: true, has_small_limits: false, scale, row_time_max };
+    let tiers = &[Tier::Quick, Tier::Slow];
+    let form = Form { server_count: 3, has_tls: true, has_small_limits: false, scale, tiers, row_time_max };
     assert_no_faults(&[faults_of(&form, Mode::Enforce).await, faults_of(&form, Mode::Open).await].concat());
 }
 
@@ -107,7 +128,7 @@ async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     let (mut user, choice) = (User::new(&site), Choice::of_environment());
     let mut faults = visit(&mut user, SIZES).await;
     assert!(faults.is_empty(), "without misbehaving clients, {}", faults.join("\n"));
-    for row in ROWS {
+    for row in ROWS.iter().filter(|row| form.tiers.contains(&row.tier)) {
         let (doors, roles) = (chosen(&choice.doors, row.doors), chosen(&choice.roles, mode.roles()));
         if doors.is_empty() || roles.is_empty() || chosen(&choice.rows, &[row.name]).is_empty() {
             continue;
@@ -146,12 +167,13 @@ fn logs(servers: &[&Server]) -> Vec<String> {
     servers.iter().map(|server| server.stderr().so_far()).collect()
 }
 
-/// The failures of a message of each size at every door.
+/// The failures of a message of each size at every door, and of a message with a schema.
 async fn visit(user: &mut User<'_>, sizes: &[usize]) -> Vec<String> {
     let mut failures = Vec::new();
     for bytes in sizes {
         failures.extend(user.visit(*bytes).await.into_iter().filter_map(Result::err));
     }
+    failures.extend(user.use_schemas().await.err());
     failures
 }
 
@@ -170,7 +192,13 @@ fn memory_bound(form: &Form, row: &Row, connections: usize) -> u64 {
     let subscriptions = if row.subscribes { form.scale.subscriptions as u64 } else { 0 };
     // The table sends no more than this to the subscribers of NATS.
     let for_nats = if row.subscribes { (form.scale.bytes as u64).min(512 * MIB) } else { 0 };
+    // One user gets at most as many threads as there are processors. The well-behaved user's work is small.
+    let processors = std::thread::available_parallelism().unwrap().get() as u64;
+    let costly_threads = if row.work == Work::Plain { 0 } else { processors };
+    let for_schemas = if row.work == Work::WithSchemas { 256 * MIB } else { 0 };
     sizes.sum::<u64>()
+        + part("192 MiB for each thread for costly work", costly_threads * 192 * MIB)
+        + part("256 MiB for compiled schemas", for_schemas)
         + part("4 × 16 MiB", 4 * 16 * MIB)
         + part("256 KiB for each connection", (connections + 2 * Door::ALL.len()) as u64 * 256 * KIB)
         + part("128 KiB for each subscription", subscriptions * 128 * KIB)

@@ -5,10 +5,11 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::{http1, http2};
 use hyper::{Method, Request};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::misbehaving::Failure;
 use crate::misbehaving::doors::{Door, Doors, HOST, Login};
+use crate::misbehaving::schemas::{INVOICE_SCHEMA, INVOICES};
 use crate::misbehaving::site::ORDERS;
 
 /// A connection to the HTTP API.
@@ -55,6 +56,22 @@ impl HttpLink {
         let path = format!("/v1/streams/{ORDERS}/messages?partition=0&from={offset}&limit=1");
         let page = self.get(&path).await?;
         Ok(page["messages"][0]["value"].as_str().ok_or_else(|| format!("no message in {page}"))?.to_owned().into())
+    }
+
+    /// Asks the registry what a serializer asks. Then the server encodes, checks and decodes an invoice.
+    pub(super) async fn exchange_invoice(&mut self, id: u64) -> Result<(), Failure> {
+        let schema = Bytes::from(json!({ "schema": INVOICE_SCHEMA }).to_string());
+        self.post(&format!("/compatibility/subjects/{INVOICES}-value/versions"), schema.clone()).await?;
+        self.post(&format!("/subjects/{INVOICES}-value/versions"), schema).await?;
+        let invoice = json!({ "id": id });
+        let stored = self.post(&format!("/v1/streams/{INVOICES}/publish/json"), invoice.to_string().into()).await?;
+        let offset = &stored["partitions"][0]["first"];
+        let path = format!("/v1/streams/{INVOICES}/messages?partition=0&from={offset}&limit=1&values=decoded");
+        let page = self.get(&path).await?;
+        if page["messages"][0]["json"] != invoice {
+            return Err(format!("another invoice came back: {page}").into());
+        }
+        Ok(())
     }
 
     async fn ask(&mut self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {

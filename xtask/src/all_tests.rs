@@ -26,8 +26,8 @@ const SLOW: &[&str] = &[
     "--skip",
     BY_HAND,
 ];
-/// This test needs a release build, gigabytes of memory and all open files. `CONTRIBUTING.md` has its command.
-const BY_HAND: &str = "no_client_hurts_another_with_default_limits";
+/// These tests need a release build, gigabytes of memory or all open files. `CONTRIBUTING.md` has their commands.
+const BY_HAND: &str = "_with_default_limits";
 const SYSTEM: &[&str] = &[
     "test",
     "--workspace",

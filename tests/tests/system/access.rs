@@ -2,6 +2,7 @@
 
 mod audit;
 mod cluster;
+mod every_call;
 mod logins;
 mod policy_files;
 mod producers;

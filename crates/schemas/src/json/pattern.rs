@@ -13,7 +13,7 @@ use super::pattern_cost::PatternCost;
 pub(super) const BACKTRACKS_MAX: usize = 100_000;
 /// The engine does not tell how often it has backtracked. So a search pays for a low limit, and for the next one
 /// only if that was not enough.
-const BACKTRACK_LIMITS: [usize; 4] = [32, 1024, 16_384, BACKTRACKS_MAX];
+const BACKTRACK_LIMITS: [usize; 5] = [32, 128, 1024, 16_384, BACKTRACKS_MAX];
 
 #[derive(Debug)]
 pub(super) struct Pattern {

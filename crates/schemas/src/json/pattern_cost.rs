@@ -1,8 +1,9 @@
 //! What a pattern may cost, judged by its syntax.
 
-use fancy_regex::{Assertion, Expr};
+use fancy_regex::{Assertion, Expr, LookAround};
 
 use crate::budget::Budget;
+use crate::limits::VALUE_STEPS_MAX;
 use crate::misfit::InvalidSchema;
 
 /// The steps to compile any pattern, one of its bytes, and one state of its automaton.
@@ -28,6 +29,8 @@ pub(super) struct PatternCost {
     loop_depth: u32,
     /// The characters of each match. `None` = they vary.
     length: Option<usize>,
+    /// The characters of the longest match. `None` = there is no bound.
+    longest: Option<usize>,
     states: usize,
     groups: usize,
     folded_classes: usize,
@@ -37,7 +40,21 @@ pub(super) struct PatternCost {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
     One,
+    /// At most so many, as after `^https?`.
+    Few(usize),
     Many,
+}
+
+impl Start {
+    /// Where the next part can begin, after one that began here.
+    fn after(self, part: PatternCost) -> Self {
+        match (self, part.longest) {
+            _ if part.length.is_some() => self,
+            (Self::One, Some(longest)) => Self::Few(longest.saturating_add(1)),
+            (Self::Few(count), Some(longest)) => Self::Few(longest.saturating_add(count)),
+            _ => Self::Many,
+        }
+    }
 }
 
 impl PatternCost {
@@ -55,7 +72,9 @@ impl PatternCost {
         // A search keeps the positions of all groups for each state.
         budget.spend(automaton.saturating_mul(1 + cost.groups / 2))?;
         budget.spend(cost.folded_classes.saturating_mul(FOLDED_CLASS_STEPS))?;
-        Ok(Self { width: cost.width.min(bytes_max), ..cost })
+        // The engine that backtracks counts repetitions and does not copy them, so its size does not bound its work.
+        let width_max = if cost.backtracks { VALUE_STEPS_MAX } else { bytes_max };
+        Ok(Self { width: cost.width.min(width_max), ..cost })
     }
 
     /// The most steps of a search that may backtrack so often.
@@ -64,14 +83,14 @@ impl PatternCost {
         if !self.backtracks {
             return forward;
         }
-        let loops = text_bytes.saturating_pow(self.loop_depth) / 8;
+        let loops = text_bytes.saturating_pow(self.loop_depth.max(self.rescans.into())) / 8;
         let retry = (2 + self.width / 8).saturating_add(if self.rescans { loops } else { 0 });
         forward.saturating_add(loops).saturating_add(retry.saturating_mul(backtracks_max))
     }
 
     fn of_part(part: &Expr, start: Start) -> Result<Self, InvalidSchema> {
-        let empty = Self { length: Some(0), ..Self::default() };
-        let single = Self { width: 1, states: 1, length: Some(1), ..empty };
+        let empty = Self { length: Some(0), longest: Some(0), ..Self::default() };
+        let single = Self { width: 1, states: 1, length: Some(1), longest: Some(1), ..empty };
         Ok(match part {
             Expr::Empty | Expr::Assertion(Assertion::StartText | Assertion::EndText) => empty,
             Expr::Any { .. } | Expr::Literal { .. } => single,
@@ -88,34 +107,40 @@ impl PatternCost {
                 costs.into_iter().reduce(Self::beside).unwrap_or(empty)
             }
             Expr::Group(inner) => Self::of_part(inner, start).map(|it| Self { groups: it.groups + 1, ..it })?,
-            Expr::LookAround(inner, _) => Self { backtracks: true, length: Some(0), ..Self::of_part(inner, start)? },
+            Expr::LookAround(inner, kind) => Self::of_part(inner, start)?.looked_at(*kind),
             Expr::Repeat { child, lo, hi, .. } => Self::of_part(child, Start::Many)?.repeated(*lo, *hi, start),
-            Expr::Backref { .. } => Self { backtracks: true, rescans: true, loop_depth: 1, length: None, ..single },
+            Expr::Backref { .. } => {
+                Self { backtracks: true, rescans: true, loop_depth: 1, length: None, longest: None, ..single }
+            }
             // The engine copies the group for each call, which can double the pattern many times.
             Expr::SubroutineCall(_) => return Err(InvalidSchema::new("a pattern calls a group, which ECMA 262 lacks")),
             _ => {
-                let own = Self { backtracks: true, length: None, ..single };
+                let own = Self { backtracks: true, length: None, longest: None, ..single };
                 part.children_iter().try_fold(own, |all, it| Self::of_part(it, Start::Many).map(|it| all.beside(it)))?
             }
         })
     }
 
     fn of_sequence(parts: &[Expr], mut start: Start) -> Result<Self, InvalidSchema> {
-        let mut all = Self { length: Some(0), ..Self::default() };
+        let mut all = Self { length: Some(0), longest: Some(0), ..Self::default() };
         for part in parts {
             let next = Self::of_part(part, start)?;
             let both = all.beside(next);
             // Parts at fixed positions are active one after the other.
             let width = if start == Start::One && !both.backtracks { all.width.max(next.width) } else { both.width };
             let length = all.length.and_then(|length| length.checked_add(next.length?));
-            all = Self { width, length, ..both };
-            if matches!(part, Expr::Assertion(Assertion::StartText)) {
-                start = Start::One;
-            } else if next.length.is_none() {
-                start = Start::Many;
-            }
+            let longest = all.longest.and_then(|longest| longest.checked_add(next.longest?));
+            all = Self { width, length, longest, ..both };
+            start = if matches!(part, Expr::Assertion(Assertion::StartText)) { Start::One } else { start.after(next) };
         }
         Ok(all)
+    }
+
+    fn looked_at(self, kind: LookAround) -> Self {
+        // The engine leaves a negative look-ahead by backtracking, so each of its loops is paid as a retry.
+        let is_paid_as_retry = kind == LookAround::LookAheadNeg && self.rescans && self.loop_depth == 1;
+        let loop_depth = if is_paid_as_retry { 0 } else { self.loop_depth };
+        Self { backtracks: true, length: Some(0), longest: Some(0), loop_depth, ..self }
     }
 
     fn beside(self, other: Self) -> Self {
@@ -125,6 +150,7 @@ impl PatternCost {
             rescans: self.rescans || other.rescans,
             loop_depth: self.loop_depth.max(other.loop_depth),
             length: self.length.filter(|_| self.length == other.length),
+            longest: self.longest.and_then(|longest| Some(longest.max(other.longest?))),
             states: self.states.saturating_add(other.states),
             groups: self.groups + other.groups,
             folded_classes: self.folded_classes + other.folded_classes,
@@ -133,12 +159,19 @@ impl PatternCost {
 
     fn repeated(self, least: usize, most: usize, start: Start) -> Self {
         let copies = if most == usize::MAX { least.max(1) } else { most };
-        let is_in_step = start == Start::One && self.length.is_some_and(|length| length > 0);
+        // From one position, the copies of a part with a fixed length are active one after the other.
+        let has_fixed_length = self.length.is_some_and(|length| length > 0);
+        let active = match start {
+            Start::One if has_fixed_length => 1,
+            Start::Few(count) if has_fixed_length => count.min(copies),
+            _ => copies,
+        };
         let is_long = most > SHORT_REPETITION_MAX;
         let own_loop = u32::from(is_long);
         Self {
-            width: if is_in_step { self.width } else { self.width.saturating_mul(copies) },
-            rescans: self.rescans || is_long && start == Start::Many,
+            width: self.width.max(1).saturating_mul(active),
+            rescans: self.rescans || is_long && start != Start::One,
+            longest: self.longest.filter(|_| most != usize::MAX).and_then(|longest| longest.checked_mul(most)),
             loop_depth: if self.backtracks { self.loop_depth + own_loop } else { self.loop_depth.max(own_loop) },
             length: self.length.filter(|_| least == most).and_then(|length| length.checked_mul(least)),
             states: self.states.saturating_mul(copies),

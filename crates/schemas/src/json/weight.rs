@@ -74,7 +74,7 @@ fn own_weight(node: Node<'_>, survey: &Survey) -> usize {
         "uniqueItems" | "contentEncoding" | "contentMediaType" => 8,
         // A refusal or an encoded row has copies of these.
         "required" | "dependencies" | "not" | "default" => reading_steps(own.value) / 32,
-        "$ref" => node.lookup_steps() / 16,
+        "$ref" => node.lookup_steps() / 64,
         _ => 0,
     };
     1 + node.members().count() / 16 + node.members().map(keyword_weight).sum::<usize>()

@@ -47,7 +47,8 @@ pub(super) fn spend(
             (COUNTED, Some(Kind::Message(inner))) => spend(Some(inner), &mut counted(input)?, depth + 1, budget)?,
             (COUNTED, Some(Kind::String)) => type_url = counted(input)?.0,
             (COUNTED, Some(Kind::Bytes)) => content = counted(input)?,
-            (COUNTED, _) => budget.spend(counted(input)?.0.len())?,
+            (COUNTED, Some(kind)) => budget.spend(packed_count(kind, counted(input)?.0) * VALUE_STEPS)?,
+            (COUNTED, None) => budget.spend(counted(input)?.0.len())?,
             (wire_type, _) => pass_number(wire_type, input)?,
         }
     }
@@ -57,5 +58,14 @@ pub(super) fn spend(
     match name.and_then(|name| any.parent_pool().get_message_by_name(name)) {
         Some(inner) => spend(Some(&inner), &mut content, depth + 1, budget),
         None => Ok(()),
+    }
+}
+
+/// The numbers in a packed list. Each becomes a value of its own.
+fn packed_count(kind: &Kind, bytes: &[u8]) -> usize {
+    match kind {
+        Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => bytes.len() / 8,
+        Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => bytes.len() / 4,
+        _ => bytes.iter().filter(|byte| **byte < 0x80).count(),
     }
 }

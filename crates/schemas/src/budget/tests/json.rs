@@ -133,3 +133,21 @@ fn a_comparison_pays_for_the_values_that_it_reads() {
     let writer = schema(Json, &format!("{{'enum':[{}]}}", joined(2000, ",", |it| format!("'{it}'"))));
     Table::default().verdict("wide", reader.reads(&writer, false), "1000000 steps");
 }
+
+#[test]
+fn a_repetition_that_reads_nothing_is_paid() {
+    bounded(|| {
+        let costly = schema(Json, "{'pattern':'(?:(?:(?=a)(?=a)){1000000}){1000000}a'}");
+        Table::default().verdict("look-ahead", check(&costly, br#""a""#), "steps");
+    });
+}
+
+#[test]
+fn usual_patterns_take_long_strings() {
+    let mut table = Table::default();
+    let address = format!("'https://{}'", "a".repeat(700));
+    for (pattern, count) in [(r"^(?:(?!<\\s*script).)*$", 10), ("^https?://[!-~]{1,2048}$", 1000)] {
+        let usual = schema(Json, &format!("{{'items':{{'pattern':'{pattern}'}}}}"));
+        table.verdict(pattern, check(&usual, quoted(&list(count, &address)).as_bytes()), FITS);
+    }
+}

@@ -10,6 +10,7 @@ use liftbridge_kafka_codec::messages::delete_acls::{
     self, DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
 use liftbridge_kafka_codec::messages::describe_acls::{self, AclDescription, DescribeAclsResource};
+use tokio::task::consume_budget;
 
 use super::acl_mapping::{acls_of, matches, rule_of};
 use crate::failure::Failure;
@@ -103,6 +104,7 @@ pub(super) async fn create(client: &Client, request: create_acls::Request, _vers
 pub(super) async fn delete(client: &Client, request: delete_acls::Request, _version: i16) -> delete_acls::Response {
     let mut filter_results = Vec::new();
     for (position, filter) in request.filters.iter().enumerate() {
+        consume_budget().await;
         let deleted = match position < FILTERS_MAX {
             true => delete_matching(client, filter).await,
             false => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("a request may have {FILTERS_MAX} filters"))),

@@ -10,6 +10,7 @@ use liftbridge_kafka_codec::messages::describe_configs::{
 use liftbridge_kafka_codec::messages::list_config_resources::{self, ConfigResource};
 use liftbridge_kafka_codec::messages::{alter_configs, incremental_alter_configs};
 use liftbridge_types::SettingOverrides;
+use tokio::task::consume_budget;
 
 use super::distinct;
 use crate::failure::Failure;
@@ -119,6 +120,7 @@ pub(super) async fn replace(
 ) -> alter_configs::Response {
     let mut responses = Vec::new();
     for alter_configs::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
+        consume_budget().await;
         let replace = |own: &mut OwnConfigs| {
             own.clear();
             configs.iter().try_for_each(|config| own.set(&config.name, config.value.as_deref()))
@@ -149,6 +151,7 @@ pub(super) async fn alter(
 ) -> incremental_alter_configs::Response {
     let mut responses = Vec::new();
     for incremental_alter_configs::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
+        consume_budget().await;
         let apply = |own: &mut OwnConfigs| {
             configs.iter().try_for_each(|it| match it.config_operation {
                 SET => own.set(&it.name, it.value.as_deref()),

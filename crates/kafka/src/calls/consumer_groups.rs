@@ -9,6 +9,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::consumer_group_describe::{self as describe, DescribedGroup};
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 use liftbridge_types::StreamId;
+use tokio::task::consume_budget;
 use tokio::time::timeout;
 
 use super::acl_mapping::authorized_operations;
@@ -128,6 +129,7 @@ fn stream_id(stored: i64) -> StreamId {
 pub(super) async fn describe(client: &Client, request: describe::Request, _version: i16) -> describe::Response {
     let mut groups = Vec::new();
     for group_id in distinct(request.group_ids, String::clone) {
+        consume_budget().await;
         // After this code, clients ask `DescribeGroups`.
         let missing = |why| Err(Failure::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} {why}.")));
         let find = |groups: &mut Groups| match groups.get(&group_id) {

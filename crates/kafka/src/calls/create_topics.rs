@@ -13,6 +13,7 @@ use liftbridge_kafka_codec::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, Request, Response,
 };
 use liftbridge_types::Subject;
+use tokio::task::consume_budget;
 
 use super::distinct;
 use super::replicas::assign;
@@ -41,6 +42,7 @@ pub(super) async fn create_topics(client: &Client, request: Request, _version: i
     let broker = client.broker_within(request.timeout_ms);
     let mut topics = Vec::new();
     for (topic, is_once) in once_each(request.topics, |topic| &topic.name) {
+        consume_budget().await;
         let created = async {
             is_once?;
             create(client, &broker, &topic, request.validate_only).await
@@ -195,6 +197,7 @@ pub(super) async fn create_partitions(
     let broker = client.broker_within(request.timeout_ms);
     let mut results = Vec::new();
     for (topic, is_once) in once_each(request.topics, |topic| &topic.name) {
+        consume_budget().await;
         let grown = async {
             is_once?;
             grow(client, &broker, &topic, request.validate_only).await

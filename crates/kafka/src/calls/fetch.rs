@@ -15,6 +15,7 @@ use liftbridge_kafka_codec::messages::fetch::{
 };
 use liftbridge_kafka_codec::{ErrorCode, Records};
 use liftbridge_types::{Codec, Offset};
+use tokio::task::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
 use super::fetch_racks::Rack;
@@ -80,6 +81,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
     merge_repeated(&mut request.topics);
     let rack = Rack::of(client, &request.rack_id);
     for (position, topic) in request.topics.iter().enumerate() {
+        consume_budget().await;
         let admitted =
             name_of(client, topic, version).and_then(|name| Ok((client.ask(Action::Subscribe, &name)?, name)));
         for partition in &topic.partitions {

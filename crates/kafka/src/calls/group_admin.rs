@@ -9,6 +9,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::delete_groups::{self, DeletableGroupResult};
 use liftbridge_kafka_codec::messages::describe_groups::{self, DescribedGroup, DescribedGroupMember};
 use liftbridge_kafka_codec::messages::list_groups::{self, ListedGroup};
+use tokio::task::consume_budget;
 
 use super::acl_mapping::authorized_operations;
 use super::group_members::admit_question;
@@ -28,6 +29,7 @@ pub(super) async fn describe(
 ) -> describe_groups::Response {
     let mut groups = Vec::new();
     for group_id in distinct(request.groups, String::clone) {
+        consume_budget().await;
         let found = async {
             admit_question(client, &group_id)?;
             let find = |groups: &mut Groups| groups.get(&group_id).filter(|it| !it.consumers.is_used).map(described);

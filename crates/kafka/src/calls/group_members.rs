@@ -9,6 +9,7 @@ use liftbridge_kafka_codec::messages::find_coordinator::{self, Coordinator};
 use liftbridge_kafka_codec::messages::leave_group::{self, MemberIdentity, MemberResponse};
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_transactions::{TransactionError, partition_of_name};
+use tokio::task::consume_budget;
 
 use super::transactions::admit_name;
 use crate::failure::Failure;
@@ -40,6 +41,7 @@ pub(super) async fn find_coordinator(
 ) -> find_coordinator::Response {
     let mut coordinators = Vec::new();
     for key in if version >= KEYS_VERSION { request.coordinator_keys } else { vec![request.key] } {
+        consume_budget().await;
         let found = coordinator_of(client, &key, request.key_type, version).await;
         let (error_code, error_message) = Failure::fields(&found);
         let (node_id, host, port) = found.unwrap_or((-1, String::new(), -1));

@@ -26,6 +26,7 @@ use liftbridge_kafka_codec::messages::txn_offset_commit::{
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use liftbridge_transactions::JoinTransaction;
 use liftbridge_types::PartitionId;
+use tokio::task::consume_budget;
 
 use super::group_admin::audited;
 use super::group_members::{admit_member, admit_question};
@@ -180,6 +181,7 @@ async fn commit_topics<F: Future<Output = Result<Codes, ErrorCode>>>(
     // The index in `offsets` of each partition, and of each entry that has no error so far.
     let (mut by_partition, mut by_entry) = (HashMap::new(), Vec::new());
     for topic in asked {
+        consume_budget().await;
         let id = has_ids.then_some(topic.topic_id);
         let (stream, mut partitions) = (admitted.and_then(|()| readable_topic(client, &topic.name, id)), Vec::new());
         for asked in topic.partitions {
@@ -220,6 +222,7 @@ pub(super) async fn delete(client: &Client, request: offset_delete::Request, _ve
     let deleting = async {
         client.ask(Action::LeaveConsumerGroup, group)?;
         for topic in request.topics {
+            consume_budget().await;
             let (stream, mut partitions) = (readable_topic(client, &topic.name, None), Vec::new());
             for partition_index in topic.partitions.iter().map(|partition| partition.partition_index) {
                 let place = place_in(&stream, partition_index).map(|(_, place)| place);
@@ -256,6 +259,7 @@ pub(super) async fn fetch(client: &Client, request: offset_fetch::Request, versi
             });
         };
         for asked in joined(request.groups, |it| it.group_id.clone(), join) {
+            consume_budget().await;
             let group_id = asked.group_id.clone();
             let found = offsets_of(client, asked, request.require_stable, version).await;
             groups.push(OffsetFetchResponseGroup {

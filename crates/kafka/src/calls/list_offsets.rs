@@ -14,6 +14,7 @@ use liftbridge_kafka_codec::messages::offset_for_leader_epoch::{
     self, EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
 use liftbridge_types::LeaderEpoch;
+use tokio::task::consume_budget;
 
 use crate::failure::Failure;
 use crate::session::Client;
@@ -54,6 +55,7 @@ fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedParti
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
     let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_PATIENCE);
     for topic in request.topics {
+        consume_budget().await;
         let mut partitions = Vec::new();
         let lookups = topic.partitions.iter().map(|it| find(client, &topic.name, it, request.isolation_level));
         let lookups = lookups.map(|lookup| tokio::time::timeout_at(end, lookup));
@@ -108,6 +110,7 @@ pub(super) async fn offset_for_leader_epoch(
 ) -> offset_for_leader_epoch::Response {
     let mut topics = Vec::new();
     for topic in request.topics {
+        consume_budget().await;
         let mut partitions = Vec::new();
         for asked in &topic.partitions {
             let found = end_of_epoch(client, &topic.topic, asked).await;

@@ -12,6 +12,7 @@ use liftbridge_kafka_codec::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic, Request, Response,
 };
 use liftbridge_types::{BrokerId, HostPort, PartitionId};
+use tokio::task::consume_budget;
 
 use super::acl_mapping::authorized_operations;
 use super::{create_topics, distinct};
@@ -72,6 +73,7 @@ async fn find_all(
     let name_or_id =
         |topic: &MetadataRequestTopic| topic.name.clone().filter(|it| !it.is_empty()).ok_or(topic.topic_id);
     for MetadataRequestTopic { topic_id, name } in distinct(topics, name_or_id) {
+        consume_budget().await;
         // Java names a topic by its id with an empty name, and others with none.
         let name = name.filter(|name| !name.is_empty() || topic_id.0 == 0);
         let mut found = match &name {

@@ -13,6 +13,7 @@ use liftbridge_kafka_codec::messages::produce::{
 use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
 use liftbridge_types::{Codec, Offset, Stamp};
 use tokio::sync::oneshot;
+use tokio::task::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
 use super::Reply;
@@ -55,6 +56,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
     let terms = &Terms::of(client, &request, header.version);
     let mut joined = terms.joined_targets(client, &request, &mut effort).await.into_iter();
     for topic in request.topic_data {
+        consume_budget().await;
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();

@@ -5,6 +5,7 @@ use liftbridge_gate::Need;
 use liftbridge_kafka_codec::messages::alter_client_quotas::{self, EntryResult, Op};
 use liftbridge_kafka_codec::messages::describe_client_quotas::{self, Component, Entity, Entry, Value};
 use liftbridge_kafka_codec::{Double, ErrorCode};
+use tokio::task::consume_budget;
 
 use crate::failure::Failure;
 use crate::session::Client;
@@ -123,6 +124,7 @@ pub(super) async fn alter(
 ) -> alter_client_quotas::Response {
     let (mut entries, is_too_long) = (Vec::new(), request.entries.len() > ENTRIES_MAX);
     for alter_client_quotas::Entry { entity, ops } in request.entries {
+        consume_budget().await;
         let altering = async {
             client.ask_for(Need::on_cluster(Action::ManageQuotas))?;
             if is_too_long {

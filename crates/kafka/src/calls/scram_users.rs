@@ -7,6 +7,7 @@ use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::alter_user_scram_credentials::{self, Deletion, Upsertion};
 use liftbridge_kafka_codec::messages::describe_user_scram_credentials::{self, CredentialInfo, UserResult};
+use tokio::task::consume_budget;
 
 use crate::failure::Failure;
 use crate::session::Client;
@@ -69,6 +70,7 @@ pub(super) async fn alter(
     }
     let (mut results, is_too_long) = (Vec::new(), wishes.len() > USERS_MAX);
     for (user, wish) in wishes {
+        consume_budget().await;
         let altering = async {
             client.ask_for(Need::on_cluster(Action::ManageUsers))?;
             if is_too_long {

@@ -12,6 +12,7 @@ use liftbridge_kafka_codec::messages::{
 };
 use liftbridge_queues::{Place, QueueError};
 use liftbridge_types::{Offset, PartitionId};
+use tokio::task::consume_budget;
 use tokio::time::Instant;
 
 use super::distinct;
@@ -23,6 +24,7 @@ use crate::session::Client;
 pub(super) async fn describe_offsets(client: &Client, request: describe::Request, _version: i16) -> describe::Response {
     let mut groups = Vec::new();
     for describe::RequestGroup { group_id, topics } in distinct(request.groups, |it| it.group_id.clone()) {
+        consume_budget().await;
         let found = offsets_of(client, &group_id, topics).await;
         let (error_code, error_message) = Failure::fields(&found);
         groups.push(describe::ResponseGroup { group_id, topics: found.unwrap_or_default(), error_code, error_message });
@@ -88,6 +90,7 @@ async fn empty_group(client: &Client, group: &str) -> Result<Option<Arc<Queue>>,
 pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _version: i16) -> alter::Response {
     let (mut responses, mut topics, mut offsets) = (Vec::new(), Vec::new(), BTreeMap::new());
     for alter::RequestTopic { topic_name, partitions } in request.topics {
+        consume_budget().await;
         let stream = client.topic(&topic_name);
         let mut partition = |alter::RequestPartition { partition_index, start_offset }| {
             let place = stream.clone().and_then(|stream| {

@@ -13,6 +13,7 @@ use liftbridge_kafka_codec::messages::list_groups::ListedGroup;
 use liftbridge_kafka_codec::messages::share_group_describe::{self as describe, DescribedGroup};
 use liftbridge_kafka_codec::messages::share_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 use liftbridge_types::{KAFKA_GROUPS, NAME_BYTES_MAX, StreamId};
+use tokio::task::consume_budget;
 use tokio::time::Instant;
 
 use super::acl_mapping::authorized_operations;
@@ -129,6 +130,7 @@ async fn hear(client: &Client, request: Request, (client_id, host): (String, Str
 pub(super) async fn describe(client: &Client, request: describe::Request, _version: i16) -> describe::Response {
     let mut groups = Vec::new();
     for group_id in distinct(request.group_ids, String::clone) {
+        consume_budget().await;
         let found = async {
             admit_question(client, &group_id)?;
             find(client, &group_id).await?.ok_or_else(|| not_found(&group_id))?;

@@ -16,6 +16,7 @@ use liftbridge_kafka_codec::messages::describe_log_dirs::{
     self, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use liftbridge_types::Offset;
+use tokio::task::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
 use super::distinct;
@@ -42,6 +43,7 @@ pub(super) async fn delete_topics(
     for DeleteTopicState { mut name, topic_id } in
         distinct(by_name.chain(request.topics).collect(), |it| (it.name.clone(), it.topic_id))
     {
+        consume_budget().await;
         let deleting = async {
             let name = match &name {
                 Some(name) => name.clone(),
@@ -66,6 +68,7 @@ pub(super) async fn delete_records(
     let patience = Duration::from_millis((request.timeout_ms / 2).try_into().unwrap_or_default());
     let markers_due = Instant::now() + patience.min(MARKERS_PATIENCE);
     for topic in request.topics {
+        consume_budget().await;
         let mut partitions = Vec::new();
         for asked in &topic.partitions {
             let start = trim(client, &broker, &topic.name, asked, markers_due).await.map_err(ErrorCode::from);

@@ -10,6 +10,7 @@ use liftbridge_kafka_codec::messages::describe_producers::{self, PartitionRespon
 use liftbridge_kafka_codec::messages::describe_transactions::{self, TopicData, TransactionState};
 use liftbridge_kafka_codec::messages::list_transactions;
 use liftbridge_transactions::{LIST_NAMES_MAX, ListNames, Name, Outcome, Phase, partition_of_name};
+use tokio::task::consume_budget;
 
 use super::distinct;
 use super::transactions::{denied, numbers_of};
@@ -140,8 +141,10 @@ pub(super) async fn describe_producers(
 ) -> describe_producers::Response {
     let mut topics = Vec::new();
     for topic in distinct(request.topics, |topic| topic.name.clone()) {
+        consume_budget().await;
         let mut partitions = Vec::new();
         for partition_index in distinct(topic.partition_indexes, |index| *index) {
+            consume_budget().await;
             let found = producers_of(client, &topic.name, partition_index).await;
             let (error_code, active_producers) = (ErrorCode::of(&found), found.unwrap_or_default());
             partitions.push(PartitionResponse { partition_index, error_code, error_message: None, active_producers });

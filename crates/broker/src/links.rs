@@ -30,7 +30,7 @@ use crate::node::Node;
 use crate::peers::calls::AskLinks;
 use crate::read::{LedPartition, NotLed};
 use crate::requests::{Fetch, FetchError, Fetched};
-use crate::schemas::ChangeSchemas;
+use crate::schemas::{ChangeSchemas, Intake};
 use crate::streams::Inflow;
 
 /// How long this server may need to carry out a change that another one has committed.
@@ -178,6 +178,11 @@ impl LinkCalls<'_> {
             outcome.await.map_err(LinkError::unavailable)?.map_err(LinkError::unavailable)?;
         }
         Ok(())
+    }
+
+    /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
+    pub fn schema_check(self, stream: StreamId) -> Option<Intake> {
+        Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, None)
     }
 
     /// The stream `__schemas`. It is created if necessary.

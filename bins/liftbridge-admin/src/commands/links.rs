@@ -137,7 +137,7 @@ pub(crate) struct Chosen {
     /// Store an encrypted stream without encryption.
     #[arg(long)]
     unencrypted: bool,
-    /// Copy a stream with a schema check, although its ids mean other schemas here.
+    /// Copy a stream with a schema check, although its ids mean other schemas here. A merge then skips the check here.
     #[arg(long)]
     ignore_schemas: bool,
 }

@@ -209,6 +209,15 @@ impl Intake {
         walk.refused.into_iter().next().map_or(Ok(()), |first| Err(first.refusal))
     }
 
+    /// Checks a message that was a request of its own in another cluster.
+    ///
+    /// # Errors
+    /// What its publish would get here.
+    pub async fn check_copy(&mut self, message: &Message) -> Result<(), PublishError> {
+        self.time_max = self.time_used + TIME_MAX;
+        self.rehearse(message).await
+    }
+
     /// Checks a request, unless that would have to wait.
     #[inline]
     pub(crate) fn check_now(intake: Option<&mut Self>, request: &Publish) -> Result<Checked<()>, Unready> {

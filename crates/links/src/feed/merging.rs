@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
+use liftbridge_broker::{CheckedBatch, Intake, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
 use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
 use liftbridge_types::{
@@ -147,14 +147,14 @@ impl Merge<'_> {
         for delivery in deliveries {
             let (more, next) = (batches_of(delivery, end, bytes_max)?, Offset::new(delivery.piece.next));
             if more.is_empty() && next > end {
-                self.store(&std::mem::take(&mut batches), end).await?;
+                self.check_and_store(&std::mem::take(&mut batches), end).await?;
                 self.feed.miss(&(end..next)).await?;
                 self.mark = None;
             }
             batches.extend(more);
             end = next;
         }
-        self.store(&batches, end).await?;
+        self.check_and_store(&batches, end).await?;
         deliveries.iter().for_each(|delivery| self.feed.on_stored(delivery, &batches));
         Ok(())
     }
@@ -164,6 +164,7 @@ impl Merge<'_> {
         let mut filled = batches.iter().filter(|batch| batch.header().record_count > 0).map(Batch::header);
         if let Some(first) = filled.next() {
             let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
+
             let mut held_since = None;
             while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
                 if !self.led.status().is_held_back() {
@@ -179,6 +180,43 @@ impl Merge<'_> {
         self.mark = batches.last().zip(end.previous()).map(|(batch, last)| mark_in(batch, last)).or(self.mark);
         self.next = end;
         Ok(())
+    }
+
+    /// Stores the batches before the first one that fails the stream's schema check. The stream's readers rely on
+    /// that check, and the source may have another one or none.
+    async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
+        let is_ignored = self.feed.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
+        if !is_ignored && let Some(mut intake) = self.feed.links.here().schema_check(self.feed.stream.agreed.id) {
+            for (position, batch) in batches.iter().enumerate() {
+                if let Err(trouble) = Box::pin(self.check(&mut intake, batch)).await {
+                    self.store(&batches[..position], batch.header().base_offset.max(self.next)).await?;
+                    return Err(trouble);
+                }
+            }
+        }
+        self.store(batches, end).await
+    }
+
+    async fn check(&self, intake: &mut Intake, batch: &Batch) -> Result<(), Trouble> {
+        let now = self.feed.links.here().now();
+        for record in batch.records() {
+            let record = record.map_err(unusable)?;
+            if record.offset >= self.next && !record.is_expired(now) {
+                let message = Message { key: record.key, value: record.value, headers: record.headers };
+                intake.check_copy(&message).await.map_err(|error| self.failed_check(record.offset, error))?;
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    fn failed_check(&self, offset: Offset, error: PublishError) -> Trouble {
+        let PublishError::Schema { reason } = error else { return not_stored(error) };
+        State::Refused.because(format_args!(
+            "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
+             repeat `links merge` with all its options and `--ignore-schemas`",
+            self.feed.assigned.source_partition
+        ))
     }
 
     /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin

@@ -1,6 +1,7 @@
 //! Merges: each message once in each cluster, and one winner for each key.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use liftbridge_client::{AckPolicy, Outgoing};
 use liftbridge_tests::server::Options;
@@ -130,4 +131,24 @@ async fn compaction_and_a_restart_neither_repeat_a_merge_nor_send_its_messages_b
     a.publish("stream", "last=").await;
     let all = until(async || messages(&b.client, "stream").await, |all| values(all).ends_with("last=")).await;
     assert_eq!(all.last().unwrap().offset.get(), 17);
+}
+
+#[tokio::test]
+async fn a_merge_waits_at_a_message_that_fails_the_schema_check_here() {
+    let source = Site::start().await;
+    let target = Site::start().await;
+    source.run("streams create stream").await;
+    // A tombstone passes every check.
+    let tombstone = Outgoing::new("").key("deleted").time_to_live(Duration::from_hours(1));
+    source.client.publish_acked("stream", tombstone.ack(AckPolicy::All)).await.unwrap();
+    source.publish("stream", "unframed").await;
+    target.run("streams create stream --schema-check full").await;
+    target.link("eu", &source).await;
+    target.run("links merge eu stream").await;
+    target.until_output("links status", "fails the schema check here").await;
+    assert_eq!(messages(&target.client, "stream").await.len(), 1);
+
+    target.run("links merge eu stream --ignore-schemas").await;
+    let all = until(async || messages(&target.client, "stream").await, |all| all.len() >= 2).await;
+    assert_eq!(values(&all[1..]), "unframed");
 }

@@ -246,8 +246,8 @@ impl Node {
         let service = self.link_service()?;
         let mut degraded = service.status_here();
         degraded.retain(|it| it.is_degraded);
-        // A user can demote its own stream to a cluster that it has made up. That must not degrade this cluster.
-        let is_warning = degraded.iter().all(|it| service.is_demoted_unconfirmed(&it.stream));
+        // One user must not be able to degrade the cluster. The alert for the stream fires all the same.
+        let is_warning = degraded.iter().all(|it| service.can_user_cause(it));
         let prefix = if is_warning { WARNING_PREFIX } else { "" };
         let states = BTreeSet::from_iter(degraded.iter().map(|it| match it.link.as_str() {
             "" => "a stream has no link to its source".to_owned(),

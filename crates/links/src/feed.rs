@@ -25,7 +25,7 @@ use crate::board::Gauge;
 use crate::call::{Delivery, Slot};
 use crate::rules::conflicts::Conflicts;
 use crate::stored::{Link, Stream, span};
-use crate::trouble::{State, Trouble, waiting};
+use crate::trouble::{PAUSED_HERE, State, Trouble, waiting};
 use crate::{Links, UNPACKED_BYTES_MAX};
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -118,7 +118,7 @@ impl Feed {
         let partition =
             here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assigned.partition).cloned());
         if partition.is_some_and(|it| it.readonly || it.paused && !it.paused_itself) {
-            return Err(State::Refused.because("the partition is paused or read-only here: end that with `streams`"));
+            return Err(State::Refused.because(PAUSED_HERE));
         }
         let led = here.led(&agreed.name, agreed.id, self.assigned.partition);
         let led = led.map_err(|_| waiting("the partition has no leader here"))?;

@@ -18,7 +18,7 @@ use crate::Links;
 use crate::board::FeedKey;
 use crate::source::positions_to_wire;
 use crate::stored::{Link, Stream};
-use crate::trouble::{State, Trouble, waiting};
+use crate::trouble::{PAUSED_HERE, PAUSED_IN_SOURCE, State, Trouble, waiting};
 
 /// With a very short retention, a user could otherwise make each ordinary lag degrade the cluster.
 const DEGRADING_LAG_MIN: Duration = Duration::from_secs(30);
@@ -206,9 +206,18 @@ impl LinkService for Links {
         answering.boxed()
     }
 
-    fn is_demoted_unconfirmed(&self, stream: &str) -> bool {
-        let was_demoted = |stream: &Stream| stream.stored.was_source || stream.stored.rival.is_some();
-        self.stream(stream).filter(was_demoted).is_some_and(|stream| self.check_compared(&stream).is_err())
+    fn can_user_cause(&self, status: &LinkedStream) -> bool {
+        // The row of the link itself names no stream.
+        let Some(stream) = self.stream(&status.stream) else { return false };
+        let was_demoted = stream.stored.was_source || stream.stored.rival.is_some();
+        let is_paused = [PAUSED_HERE, PAUSED_IN_SOURCE].iter().any(|detail| status.detail.contains(detail));
+        match State::named(&status.state) {
+            State::SourceGone | State::Recreated => true,
+            // A merge also depends on the partitions, the compaction and the schema check that the user has chosen.
+            State::Refused if is_paused || !stream.stored.merged.is_empty() => true,
+            // The user may have made up the cluster to which it has demoted the stream.
+            _ => was_demoted && self.check_compared(&stream).is_err(),
+        }
     }
 
     fn has_to_skip_schema_ids(&self) -> bool {

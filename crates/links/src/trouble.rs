@@ -7,6 +7,10 @@ use liftbridge_broker::LinkError;
 use liftbridge_types::Timestamp;
 use tonic::{Code, Status};
 
+/// The details of the two refusals that a stream's user can cause for a mirror.
+pub(crate) const PAUSED_HERE: &str = "the partition is paused or read-only here: end that with `streams`";
+pub(crate) const PAUSED_IN_SOURCE: &str = "the partition is paused in the source: resume it there";
+
 macro_rules! states {
     ($($state:ident = $name:literal,)*) => {
         /// From good to bad. A stream shows the worst state of its partitions.

@@ -26,7 +26,7 @@ use crate::own_log::{ARCHIVE_PATIENCE, READ_BYTES_MAX, mark_at, new_reader};
 use crate::remote::another_cluster;
 use crate::rules::{gaps, marks};
 use crate::stored::Stream;
-use crate::trouble::{State, Trouble, waiting};
+use crate::trouble::{PAUSED_IN_SOURCE, State, Trouble, waiting};
 
 const SIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
@@ -227,9 +227,7 @@ impl Sender {
             return Err(CopyStop { lacks_partition: true, ..stop });
         };
         match self.links.broker.reading().led(allowed, &want.stream, want.partition.cast_signed()) {
-            _ if agreed.paused && !agreed.paused_itself => {
-                Err(State::Refused.because("the partition is paused in the source: resume it there").into())
-            }
+            _ if agreed.paused && !agreed.paused_itself => Err(State::Refused.because(PAUSED_IN_SOURCE).into()),
             Ok(led) if led.id().0 == stream.agreed.id && led.has_caught_up() => Ok((stream, led)),
             Ok(_) | Err(NotLed::NotFound | NotLed::NotLeader) => {
                 let mut stop = CopyStop::from(waiting("the partition has no leader in the source"));

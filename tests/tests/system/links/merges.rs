@@ -152,3 +152,15 @@ async fn a_merge_waits_at_a_message_that_fails_the_schema_check_here() {
     let all = until(async || messages(&target.client, "stream").await, |all| all.len() >= 2).await;
     assert_eq!(values(&all[1..]), "unframed");
 }
+
+#[tokio::test]
+async fn a_user_who_stops_its_merged_stream_does_not_degrade_the_cluster() {
+    let source = Site::start().await;
+    let target = Site::start().await;
+    merge_all(&[&source, &target], "", "").await;
+    target.run("streams set-readonly stream").await;
+    source.publish("stream", "waits").await;
+    target.until_output("cluster health", "links need attention").await;
+    let health = target.run("cluster health").await;
+    assert!(!health.contains("degraded"), "{health}");
+}

@@ -22,7 +22,7 @@ pub(crate) struct CursorPosition {
     /// The id of the stream that the offset belongs to, because a deleted stream may be created again under its name;
     /// 0 = not known, or there is no position.
     pub(crate) stream_id: u64,
-    /// Whether this resets the position of a consumer group without members. It may then also move back.
+    /// Whether an operator sets it. A consumer group without members may then also move back.
     pub(crate) reset: bool,
     /// With it, the position counts only if that transaction commits.
     pub(crate) transaction: Option<InTransaction>,
@@ -74,6 +74,22 @@ impl Client {
     /// As [`Client::set_cursor`].
     pub async fn delete_cursor(&self, cursor: &str, stream: &str, partition: PartitionId) -> Result<(), CursorError> {
         self.place_cursor(cursor, (stream, partition), CursorPosition::of(-1), None, Patience::Full).await
+    }
+
+    /// Sets a cursor as an operator, or deletes it with `None`. Unlike [`Client::set_cursor`], this has its own record
+    /// in the audit log, and counts for the quota `changes`.
+    ///
+    /// # Errors
+    /// As [`Client::set_cursor`].
+    pub async fn move_cursor(
+        &self,
+        cursor: &str,
+        stream: &str,
+        partition: PartitionId,
+        offset: Option<Offset>,
+    ) -> Result<(), CursorError> {
+        let position = CursorPosition { reset: true, ..CursorPosition::of(offset.map_or(-1, convert::signed)) };
+        self.place_cursor(cursor, (stream, partition), position, None, Patience::Full).await
     }
 
     /// The offset that was stored last; `None` when there is none, or when it belongs to a deleted stream of the same

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::{Broker, CursorError, MoveKafkaGroup, SetCursor};
+use liftbridge_types::group_of_cursor;
 
 use crate::caller::Caller;
 use crate::needs::{Change, Governed, Need};
@@ -165,7 +166,31 @@ impl Change for ResetCursors<'_> {
     }
 }
 
+impl Change for SetCursor {
+    fn details(&self) -> String {
+        let offset = if self.position == NO_POSITION { "deleted".to_owned() } else { self.position.to_string() };
+        format!("partition={} offset={offset} cursor={:.200}", self.name.partition, self.name.cursor)
+    }
+}
+
 impl Caller {
+    /// Sets or deletes a cursor. A reader's commit is data, and an operator's request is a change.
+    ///
+    /// # Errors
+    /// See [`Self::change`].
+    pub async fn set_cursor(&self, broker: &Broker, set: SetCursor) -> Result<Result<(), CursorError>, Refusal> {
+        let carry_out = |request| broker.cursors().set_cursor(request);
+        match group_of_cursor(&set.name.cursor) {
+            // Members never delete a position.
+            Some(group) if set.reset || set.position == NO_POSITION => {
+                let group = group.to_owned();
+                Box::pin(self.reset_group(broker, &group, vec![set])).await
+            }
+            None if set.reset => Box::pin(self.change(set, carry_out)).await,
+            _ => Ok(carry_out(self.admit(set)?).await),
+        }
+    }
+
     /// Sets or deletes cursors of a group without members. The rights for all are checked before the first one.
     ///
     /// # Errors

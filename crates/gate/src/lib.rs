@@ -58,7 +58,7 @@ pub use login::{SaslStep, ScramRound, Token};
 pub use logins::Login;
 pub use meter::{Delay, Meter};
 pub use metrics::describe_metrics;
-pub use needs::{Change, ChangeLinks, Governed, Need};
+pub use needs::{Change, ChangeLinks, Governed, Need, SetLogLevels};
 pub use pass::Pass;
 pub use queues::{QueueRefusal, Taken};
 pub use refusal::{Refusal, RefusalKind};

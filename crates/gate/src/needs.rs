@@ -184,6 +184,25 @@ impl Governed for JoinGroup {
     }
 }
 
+/// Changes what one server logs, for a time.
+#[derive(Clone, Copy, Debug)]
+pub struct SetLogLevels<'a> {
+    /// The levels as the client has given them.
+    pub levels: &'a [String],
+    /// How long they hold.
+    pub seconds: u64,
+}
+
+impl Governed for SetLogLevels<'_> {
+    fn need(&self) -> Need<'_> {
+        Need::on_cluster(Action::Diagnose)
+    }
+
+    fn call(&self) -> &'static str {
+        "SetLogLevels"
+    }
+}
+
 impl Governed for SetCursor {
     fn need(&self) -> Need<'_> {
         Need::on(Action::SetCursor, &self.name.stream)
@@ -252,6 +271,7 @@ macro_rules! changes {
 }
 
 changes! {
+    SetLogLevels<'_>: |it| format!("seconds={} levels={}", it.seconds, it.levels.join(","));
     CreateStream: |it| {
         let replicas = match it.replication_factor {
             ReplicationFactor::Max => "max".to_owned(),

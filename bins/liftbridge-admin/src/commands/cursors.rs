@@ -52,13 +52,13 @@ pub(crate) async fn run(command: &CursorsCommand, client: &Client, output: &mut 
         CursorsCommand::Set { cursor: arguments, offset } => {
             arguments.refuse_groups()?;
             let CursorArguments { cursor, stream, partition } = arguments;
-            client.set_cursor(cursor, stream, *partition, *offset).await?;
+            client.move_cursor(cursor, stream, *partition, Some(*offset)).await?;
             (arguments, Some(*offset))
         }
         CursorsCommand::Delete(arguments) => {
             arguments.refuse_groups()?;
             let CursorArguments { cursor, stream, partition } = arguments;
-            client.delete_cursor(cursor, stream, *partition).await?;
+            client.move_cursor(cursor, stream, *partition, None).await?;
             (arguments, None)
         }
     };

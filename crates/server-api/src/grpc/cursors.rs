@@ -22,12 +22,7 @@ impl ApiService {
         }
         let connection_id = connection_id(&request);
         let set = convert::set_cursor(request.into_inner(), connection_id).map_err(|error| status::invalid(&error))?;
-        let outcome = match group_of_cursor(&set.name.cursor).filter(|_| set.reset).map(str::to_owned) {
-            Some(group) => {
-                Box::pin(caller.reset_group(&self.broker, &group, vec![set])).await.map_err(status::refused)?
-            }
-            None => self.broker.cursors().set_cursor(admit(&caller, set)?).await,
-        };
+        let outcome = caller.set_cursor(&self.broker, set).await.map_err(status::refused)?;
         outcome.map_err(|error| status::cursor(&error))?;
         Ok(api::SetCursorResponse {})
     }

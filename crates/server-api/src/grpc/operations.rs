@@ -7,7 +7,7 @@ use liftbridge_broker::{
     BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance,
     ShownSetting, UpgradeState,
 };
-use liftbridge_gate::{Caller, Need};
+use liftbridge_gate::{Caller, Need, SetLogLevels};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::operations_server::Operations;
 use liftbridge_types::ProducerName;
@@ -150,11 +150,9 @@ impl ApiService {
 
     async fn on_set_log_levels(&self, call: Call<v1::SetLogLevelsRequest>) -> Result<v1::SetLogLevelsResponse, Status> {
         let (caller, v1::SetLogLevelsRequest { levels, seconds }) = call.into_parts();
-        ask(&caller, DIAGNOSE)?;
-        self.inspector
-            .process
-            .set_log_levels(&levels, Duration::from_secs(seconds))
-            .map_err(|error| status::invalid(&error))?;
+        let set = |_| std::future::ready(self.inspector.process.set_log_levels(&levels, Duration::from_secs(seconds)));
+        let outcome = caller.change(SetLogLevels { levels: &levels, seconds }, set).await.map_err(status::refused)?;
+        outcome.map_err(|error| status::invalid(&error))?;
         tracing::info!(client = &*caller.identity().name, levels = levels.join(" "), seconds, "log levels changed");
         Ok(v1::SetLogLevelsResponse {})
     }

@@ -7,11 +7,14 @@ use super::*;
 
 /// The call and the details of each change of a group.
 fn changes(teams: &Teams, group: &str) -> Vec<String> {
+    changes_on(teams, &format!("group:{group}"))
+}
+
+fn changes_on(teams: &Teams, resource: &str) -> Vec<String> {
     let files = liftbridge_tests::damage::files(&teams.data.path().join("audit"), "jsonl");
     let text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
     let records = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    let made =
-        records.filter(|it| it["class"] == "change" && it["outcome"] == "ok" && it["on"] == format!("group:{group}"));
+    let made = records.filter(|it| it["class"] == "change" && it["outcome"] == "ok" && it["on"] == resource);
     made.map(|it| format!("{} {}", it["call"].as_str().unwrap(), it["after"].as_str().unwrap())).collect()
 }
 
@@ -55,4 +58,17 @@ async fn kafkas_deletions_are_recorded() {
     let recorded = changes(&teams, "ada-g");
     assert_eq!(recorded[1], "DeleteGroupPositions protocol=kafka stream=ada-in 0=deleted");
     assert_eq!(recorded[3], "DeleteGroup protocol=kafka");
+}
+
+#[tokio::test]
+async fn an_operators_cursors_and_log_levels_are_recorded() {
+    let teams = Teams::start().await;
+    teams.run("ada", "cursors set reader ada-in 7").await;
+    teams.run("ada", "cursors delete reader ada-in").await;
+    let expected = ["7", "deleted"].map(|offset| format!("SetCursor partition=0 offset={offset} cursor=reader"));
+    assert_eq!(changes_on(&teams, "stream:ada-in")[1..], expected);
+
+    teams.run("root", "debug level error").await;
+    let last = changes_on(&teams, "cluster").pop().unwrap();
+    assert!(last.starts_with("SetLogLevels") && last.ends_with("levels=error"), "{last}");
 }

@@ -293,8 +293,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, queue: billing}
             exp_annotations:
-              summary: A queue cannot copy its retries or dead letters.
-              description: Failed messages of billing wait, and retention can remove them.
+              summary: A queue cannot copy its retries or dead letters, and retention can remove them.
+              description: "`liftbridge_queue_blocked` or `liftbridge_queue_copies_stuck` is 1 for billing."
               runbook_url: docs/alerts.md#liftbridgequeueblocked
 
   - name: one queue fails and misses messages, and the dead letters of another are stuck

@@ -187,8 +187,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A queue cannot copy its retries or dead letters.
-          description: "Failed messages of {{ $labels.queue }} wait, and retention can remove them."
+          summary: A queue cannot copy its retries or dead letters, and retention can remove them.
+          description: "`liftbridge_queue_blocked` or `liftbridge_queue_copies_stuck` is {{ $value }} for {{ $labels.queue }}."
           runbook_url: docs/alerts.md#liftbridgequeueblocked
 
       - alert: LiftbridgeLinkDown

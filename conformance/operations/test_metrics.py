@@ -182,7 +182,11 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     mirror.admin("links", "add", "eu", "--servers", cluster.a.grpc)
     mirror.admin("links", "mirror", "eu", "weather")
     wait_until(lambda: Page(mirror).values("liftbridge_link_up", stream="weather") == [1], "the mirror")
-    page = Page(*cluster, equipped, mirror, *start_with_lost_message(new_server))
+    lossy = start_with_lost_message(new_server)
+    # Only a server that works for a queue shows whether its copies are stuck.
+    cluster.a.admin("queues", "work", "jobs", "--count", "1", "--exec", "cat")
+    wait_until(lambda: set(Page(*cluster).values("liftbridge_queue_copies_stuck")) == {0}, "the work for the queue")
+    page = Page(*cluster, equipped, mirror, *lossy)
     for rule in RULES:
         check_query(page, rule["expr"], rule["annotations"]["description"])
     for _, target in TARGETS:

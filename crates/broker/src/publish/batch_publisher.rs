@@ -224,7 +224,7 @@ impl BatchPublisher {
             };
             let mut single = Publish::new(Arc::clone(&stream), self.target.id.to_wire(), message, self.ack_policy);
             single.stamp = stamp.map(|first| first.plus(index));
-            self.broker.publishing().relay(&self.target, &single, None).await;
+            self.broker.publishing().relay(self.sender.as_ref(), &self.target, &single, None).await;
         }
     }
 }

@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use liftbridge_partition::{Publish, PublishReply};
+use liftbridge_auth::Owner;
+use liftbridge_partition::{Publish, PublishReply, cost_bytes};
+use liftbridge_types::StreamId;
 
 use crate::audience::InboxAcks;
 use crate::broker::PublishCalls;
@@ -16,18 +18,24 @@ impl PublishCalls<'_> {
     /// relayed, too, because its first try may have ended without an outcome.
     pub(crate) async fn relay_with_ack(
         self,
-        (target, request): (&Target, &Publish),
+        publisher: Option<Owner>,
+        target: &Target,
+        request: &Publish,
         acks: Option<InboxAcks>,
         reply: PublishReply,
     ) -> PublishReply {
-        let _room = self.node.late_relay.room.acquire(request.payload_bytes()).await;
-        let (broker, target, request) = (self.broker.clone(), target.clone(), request.clone());
+        let cost = cost_bytes(request.payload_bytes());
+        let _room = self.node.late_relay.room.acquire_cost(publisher.as_ref(), cost).await;
+        let broker = self.broker.clone();
+        let stream = target.stream.id;
+        let target = target.clone();
+        let request = request.clone();
         PublishReply::calling(move |outcome| {
             let Ok(acked) = outcome else { return reply.answer(outcome) };
-            if broker.node.late_relay.push(Stored { target, request, acks, acked, reply, _room }) {
+            if broker.node.late_relay.push(Stored { target, request, publisher, acks, acked, reply, _room }) {
                 // A task, because the answer comes on a log worker.
                 let relaying = broker.clone();
-                broker.node.runtime.spawn(async move { relaying.publishing().relay_stored().await });
+                broker.node.runtime.spawn(async move { relaying.publishing().relay_stored(stream).await });
             }
         })
     }
@@ -43,9 +51,9 @@ impl PublishCalls<'_> {
         })
     }
 
-    async fn relay_stored(self) {
-        while let Some(stored) = self.node.late_relay.pop() {
-            self.relay(&stored.target, &stored.request, stored.acks.as_ref()).await;
+    async fn relay_stored(self, stream: StreamId) {
+        while let Some(stored) = self.node.late_relay.pop(stream) {
+            self.relay(stored.publisher.as_ref(), &stored.target, &stored.request, stored.acks.as_ref()).await;
             stored.reply.answer(Ok(stored.acked));
         }
     }

@@ -75,8 +75,8 @@ impl PublishCalls<'_> {
                 }
             }
             Some(_) if self.node.others(&target).are_none() => reply,
-            Some(_) => self.relay_with_ack((&target, request), acks, reply).await,
-            None if self.relay(&target, request, acks.as_ref()).await => {
+            Some(_) => self.relay_with_ack(owner.clone(), &target, request, acks, reply).await,
+            None if self.relay(owner.as_ref(), &target, request, acks.as_ref()).await => {
                 PublishReply::calling(|outcome| reply.answer(outcome.map_err(PublishError::after_others)))
             }
             None => reply,

@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, Once};
 
+use liftbridge_auth::Owner;
 use liftbridge_partition::{Publish, PublishReply};
 use liftbridge_types::{AckPolicy, Header, MESSAGE_ID_HEADER, Message, Stamp, Subject, message_id};
 
@@ -57,8 +58,14 @@ impl PublishCalls<'_> {
 
     /// Hands a message of this partition to all other receivers on the subject. With
     /// `acks`, the outcomes of the other partitions go to an inbox. Returns whether partitions of other streams got
-    /// the message.
-    pub(crate) async fn relay(self, target: &Target, request: &Publish, acks: Option<&InboxAcks>) -> bool {
+    /// the message. Their schema checks use the rights and the turns of `publisher`.
+    pub(crate) async fn relay(
+        self,
+        publisher: Option<&Owner>,
+        target: &Target,
+        request: &Publish,
+        acks: Option<&InboxAcks>,
+    ) -> bool {
         let others = self.node.others(target);
         if others.audience {
             self.node.announce(target.partition.subject(), request);
@@ -83,7 +90,7 @@ impl PublishCalls<'_> {
             None => PublishReply::unheard(),
         };
         let replies = reached.iter().map(reply_of).collect();
-        self.publish_on(None, subject, &reached, message, replies).await;
+        self.publish_on(publisher, subject, &reached, message, replies).await;
         !reached.is_empty()
     }
 }

@@ -1,8 +1,10 @@
 //! Acknowledged messages that wait to be handed to the other streams on their subject. See `publish/late_relay`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use liftbridge_auth::Owner;
 use liftbridge_partition::{Acked, Admission, AdmissionPermit, Publish, PublishReply};
+use liftbridge_types::StreamId;
 use parking_lot::Mutex;
 
 use crate::audience::InboxAcks;
@@ -15,14 +17,16 @@ const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct LateRelay {
     pub(crate) room: Admission,
-    /// `None` while no task works on the queue.
-    queue: Mutex<Option<VecDeque<Stored>>>,
+    /// One queue for each stream that has a task now. A receiver with a slow schema check thus holds up only the
+    /// streams on its own subject.
+    queues: Mutex<BTreeMap<StreamId, VecDeque<Stored>>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) target: Target,
     pub(crate) request: Publish,
+    pub(crate) publisher: Option<Owner>,
     pub(crate) acks: Option<InboxAcks>,
     pub(crate) acked: Acked,
     pub(crate) reply: PublishReply,
@@ -31,23 +35,27 @@ pub(crate) struct Stored {
 
 impl Default for LateRelay {
     fn default() -> Self {
-        Self { room: Admission::new(WAITING_BYTES_MAX), queue: Mutex::default() }
+        Self { room: Admission::of_users(WAITING_BYTES_MAX), queues: Mutex::default() }
     }
 }
 
 impl LateRelay {
-    /// Returns whether a task has to be started.
+    /// Returns whether a task has to be started for the message's stream.
     pub(crate) fn push(&self, stored: Stored) -> bool {
-        let mut queue = self.queue.lock();
-        let is_idle = queue.is_none();
-        queue.get_or_insert_default().push_back(stored);
+        let stream = stored.target.stream.id;
+        let mut queues = self.queues.lock();
+        let is_idle = !queues.contains_key(&stream);
+        queues.entry(stream).or_default().push_back(stored);
         is_idle
     }
 
     /// After `None`, the task has to end.
-    pub(crate) fn pop(&self) -> Option<Stored> {
-        let mut queue = self.queue.lock();
-        queue.take_if(|waiting| waiting.is_empty());
-        queue.as_mut()?.pop_front()
+    pub(crate) fn pop(&self, stream: StreamId) -> Option<Stored> {
+        let mut queues = self.queues.lock();
+        let next = queues.get_mut(&stream)?.pop_front();
+        if next.is_none() {
+            queues.remove(&stream);
+        }
+        next
     }
 }

@@ -47,7 +47,7 @@ impl Admission {
     }
 
     /// A limit of `bytes` that one user cannot fill.
-    pub(crate) fn of_users(bytes: usize) -> Self {
+    pub fn of_users(bytes: usize) -> Self {
         Self { pool: Pool::of_bytes(PURPOSE, bytes.max(1)), limit: bytes.max(1) }
     }
 

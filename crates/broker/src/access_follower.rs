@@ -21,6 +21,9 @@ pub trait AccessFollower: Send + Sync {
     /// Whether a client may read the schemas of a subject now.
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;
 
+    /// Whether a client may publish to a stream that checks its messages against this fixed subject.
+    fn may_use_subject(&self, client: &Identity, stream: &str, subject: &str) -> bool;
+
     /// The owner of a queue as its store knows it now. The error says why nothing can be done for it.
     fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>>;
 }

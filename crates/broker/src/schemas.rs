@@ -18,7 +18,7 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::SCHEMAS_LEVEL;
 use liftbridge_schemas::{Code, Registry, RegistryError};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{SchemaSettings, TopicConfigs};
+use liftbridge_types::{SchemaSettings, StreamName, TopicConfigs};
 
 pub use self::asking::SubjectVersions;
 pub use self::changing::ChangeSchemas;
@@ -33,6 +33,15 @@ use crate::schema_state::{RegistrySource, SchemasConfig};
 
 const TAKEN: &str = "the registry is off, because a user's stream has the name `__schemas`: delete that stream. \
                      But if it was the internal stream until its replicas were changed, keep it and finalize the upgrade";
+
+/// A fixed subject that a stream has in place of its own.
+#[derive(Clone, Debug)]
+pub struct ChosenSubject {
+    /// The stream that checks its messages.
+    pub stream: StreamName,
+    /// The subject, with the stream's name in place of `%`.
+    pub subject: String,
+}
 
 impl<'a> SchemaCalls<'a> {
     /// The settings of this server.
@@ -63,6 +72,17 @@ impl<'a> SchemaCalls<'a> {
         let stream = self.broker.agreed(stream)?;
         let own = stream.overrides.topic_configs.iter().filter(|(name, _)| SchemaSettings::has_config(name));
         Some(own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// The chosen subjects of all streams.
+    pub fn chosen_subjects(self, _request: &Authorized<()>) -> Vec<ChosenSubject> {
+        let mut chosen = Vec::new();
+        for rules in self.node.replicas.streams.all().iter().filter_map(|stream| stream.schemas.as_ref()) {
+            for subject in &rules.chosen_subjects {
+                chosen.push(ChosenSubject { stream: rules.stream.clone(), subject: subject.clone() });
+            }
+        }
+        chosen
     }
 
     /// Compiles, compares or lists schemas as one job of the [compute pool](crate::Broker::compute).

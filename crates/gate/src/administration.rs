@@ -186,6 +186,7 @@ impl Caller {
         if sees_all && is_by_rules {
             notes.extend(self.gate().ways_by_subject(&standing, need));
             notes.extend(self.gate().ways_by_queue(&standing, need));
+            notes.extend(self.gate().ways_by_schema_check(&standing, need));
         }
         let explanation = (sees_all && is_by_rules).then(|| standing.rights.explain(need.action, need.resource));
         Ok(Explained { is_allowed: standing.allows(need), explanation, notes })

@@ -22,6 +22,7 @@ use crate::metrics::POLICY_VERSION;
 use crate::needs::to_read;
 use crate::refusal::Refusal;
 use crate::room::Pools;
+use crate::schema_ways::may_use_subject;
 use crate::standing::Standing;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
@@ -217,6 +218,15 @@ impl Shared {
     }
 }
 
+impl Shared {
+    /// The present rights of a client. `None` in a mode that refuses nothing.
+    fn enforced_standing(&self, client: &Identity) -> Option<Standing> {
+        let view = self.view();
+        (view.mode == AccessMode::Enforce)
+            .then(|| Standing::new(self, view, self.logins.remote_users.with_present_groups(client)))
+    }
+}
+
 impl AccessFollower for Shared {
     fn on_state(&self, state: Arc<AccessState>) {
         gauge!(POLICY_VERSION).set(state.version as f64);
@@ -232,9 +242,11 @@ impl AccessFollower for Shared {
     }
 
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool {
-        let view = self.view();
-        view.mode != AccessMode::Enforce
-            || Standing::new(self, view, self.logins.remote_users.with_present_groups(client)).allows(to_read(subject))
+        self.enforced_standing(client).is_none_or(|standing| standing.allows(to_read(subject)))
+    }
+
+    fn may_use_subject(&self, client: &Identity, stream: &str, subject: &str) -> bool {
+        self.enforced_standing(client).is_none_or(|standing| may_use_subject(&standing, stream, subject))
     }
 
     fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>> {

@@ -33,6 +33,7 @@ mod rechecks;
 mod refusal;
 mod remote_users;
 mod room;
+mod schema_ways;
 mod schemas;
 mod sharing;
 mod standing;

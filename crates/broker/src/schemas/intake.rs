@@ -86,6 +86,8 @@ pub struct Intake {
     value: Option<Judge>,
     key: Option<Judge>,
     lookups: Lookups,
+    /// Why all messages of this client fail, whatever they contain.
+    denial: Option<String>,
     /// Whether the messages are checked again when they are published. Then only refusals are counted.
     is_rehearsal: bool,
     /// Whether a check has been too costly for its pass. From then on, all checks run in time slices.
@@ -108,7 +110,8 @@ impl Intake {
     #[inline]
     pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
-        Some(Self::with(rules, Lookups::new(broker, client, rules.only_counts), Judge::hurried))
+        let lookups = Lookups::new(broker, client, rules.only_counts);
+        Some(Self { denial: denial_for(broker, rules, client), ..Self::with(rules, lookups, Judge::hurried) })
     }
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
@@ -118,6 +121,7 @@ impl Intake {
             value,
             key,
             lookups,
+            denial: None,
             is_rehearsal: false,
             is_costly: false,
             time_used: Duration::ZERO,
@@ -157,7 +161,8 @@ impl Intake {
             self.lookups.refresh(choice.name(&rule), age_max, deadline).await;
         }
         loop {
-            let made = Encoder::new(&rule, choice, &self.lookups.for_publisher(Some(&rule)));
+            let made =
+                self.check_right().and_then(|()| Encoder::new(&rule, choice, &self.lookups.for_publisher(Some(&rule))));
             let refusal = match made {
                 Ok(encoder) => return Ok(Some(encoder.keeping_misfits(self.rules.only_counts))),
                 Err(Stop::Misfit(reason)) => PublishError::Schema { reason },
@@ -294,7 +299,8 @@ impl Intake {
                     false => Budget::Bytes(0),
                 });
                 let judge = if self.is_costly { Judge::new } else { Judge::hurried };
-                let mut twin = Self::with(&self.rules, self.lookups.clone(), judge);
+                let mut twin =
+                    Self { denial: self.denial.clone(), ..Self::with(&self.rules, self.lookups.clone(), judge) };
                 let began = Instant::now();
                 (result, read, walk) = self.compute(move || (read(&mut twin, &mut walk), read, walk)).await;
                 // The deadline is only for the registry.
@@ -342,7 +348,16 @@ impl Intake {
     }
 
     #[inline]
+    fn check_right(&self) -> Result<(), Stop> {
+        match &self.denial {
+            Some(reason) => Err(Stop::Misfit(reason.clone())),
+            None => Ok(()),
+        }
+    }
+
+    #[inline]
     fn judge(&mut self, content: Content<'_>) -> Result<Judged, Stop> {
+        self.check_right()?;
         let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
         if let Some((judge, key)) = self.key.as_mut().zip(content.key())
             && judge.judge(part(key, KEY_ID_HEADER), &self.lookups.for_publisher(self.rules.key.as_deref()))?
@@ -395,6 +410,18 @@ impl Intake {
             tracing::warn!(stream = %self.rules.stream, "a message is stored although it does not fit: {reason}");
         }
     }
+}
+
+fn denial_for(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> Option<String> {
+    let client = client?.identity()?;
+    let stream = rules.stream.as_str();
+    let may_use =
+        |subject| broker.node.access.follower().is_some_and(|gate| gate.may_use_subject(client, stream, subject));
+    let subject = rules.chosen_subjects.iter().map(String::as_str).find(|subject| !may_use(*subject))?;
+    Some(format!(
+        "the client manages `{stream}`, and may not read its subject `{subject}`: ask for the right `FetchMetadata`, \
+         or give the stream another subject"
+    ))
 }
 
 impl Walk {

@@ -154,8 +154,8 @@ struct ForPublisher<'a> {
 impl Find for ForPublisher<'_> {
     fn find(&self, name: &SchemaName) -> Option<Answer> {
         let Self { lookups, rule } = self;
-        // A fixed subject was checked when the stream got it. One with `@` is chosen by the publisher, who would learn
-        // its schemas from refusals and from stored defaults.
+        // A subject with `@` is chosen by the publisher, who would learn its schemas from refusals and from stored
+        // defaults. `Intake::of` asks for the right to a fixed one.
         let chooses_subject = rule.is_some_and(PartRule::names_record);
         let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| chooses_subject) else {
             return lookups.find(name);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use liftbridge_schemas::PartRule;
-use liftbridge_types::{SchemaSettings, StreamName, StreamSettings};
+use liftbridge_types::{SchemaCheck, SchemaSettings, StreamName, StreamSettings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -40,6 +40,8 @@ pub(crate) struct SchemaRules {
     pub(crate) stream: StreamName,
     pub(crate) value: Option<Arc<PartRule>>,
     pub(crate) key: Option<Arc<PartRule>>,
+    /// The subjects that a user has chosen in place of the stream's own ones. Those with `@` are not among them.
+    pub(crate) chosen_subjects: Vec<String>,
     pub(crate) only_counts: bool,
     pub(crate) counts: Arc<CheckCounts>,
 }
@@ -48,10 +50,18 @@ impl SchemaRules {
     /// `None` if nothing is checked.
     pub(crate) fn of(stream: &StreamName, settings: &StreamSettings, before: Option<&Self>) -> Option<Arc<Self>> {
         let settings = Some(SchemaSettings::of(&settings.topic_configs)).filter(SchemaSettings::is_on)?;
+        let is_own = |subject: &str| matches!(subject.strip_prefix(stream.as_str()), Some("-value" | "-key"));
+        let chosen_subjects = [&settings.value, &settings.key]
+            .into_iter()
+            .filter(|part| part.check != SchemaCheck::Off && !part.subject.contains('@'))
+            .map(|part| part.subject.replace('%', stream.as_str()))
+            .filter(|subject| !is_own(subject))
+            .collect();
         Some(Arc::new(Self {
             stream: stream.clone(),
             value: PartRule::of_values(stream.as_str(), &settings.value).map(Arc::new),
             key: PartRule::of_keys(stream.as_str(), &settings.key).map(Arc::new),
+            chosen_subjects,
             only_counts: settings.only_counts,
             counts: before.map(|before| Arc::clone(&before.counts)).unwrap_or_default(),
         }))

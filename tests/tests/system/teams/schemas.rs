@@ -1,4 +1,4 @@
-//! A subject that follows from a message needs the right of its publisher.
+//! A schema check shows no schema to a publisher who has chosen it without the right to read it.
 
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::producers_client::ProducersClient;
@@ -61,4 +61,30 @@ async fn a_copy_for_another_stream_on_the_subject_is_checked_with_the_rights_of_
     teams.until_count("ada-copy", 1).await;
     let page = teams.get("root", "/v1/streams/ada-copy/messages?from=earliest&values=decoded").await.json(200);
     assert_eq!(page["messages"][0]["json"], 2, "{page}");
+}
+
+#[tokio::test]
+async fn a_fixed_subject_ends_with_the_right_of_whoever_may_choose_it() {
+    let teams = Teams::start().await;
+    let fields = json!([{ "name": "plan", "type": "string", "default": "hidden" }]);
+    let id = teams.register("accounts", "AVRO", json!({ "type": "record", "name": "Account", "fields": fields })).await;
+    let read = &["allow ada FetchMetadata stream:accounts"];
+    teams.root.add(read).await;
+    teams.root.add(&["allow bob write stream:ada-in"]).await;
+    teams.run("ada", "streams alter ada-in --schema-check full --schema-subject accounts").await;
+    let row = async |user| teams.post(user, "/v1/streams/ada-in/publish/json", json!({})).await;
+    row("ada").await.json(200);
+
+    teams.root.revoke(read).await;
+    // The large value is checked in the compute pool.
+    let large = teams.publish("ada", "ada-in", [id, vec![1; 100_000]].concat()).await;
+    for refused in [row("ada").await, large] {
+        assert!(refused.assert_status(400).body.contains("may not read its subject `accounts`"));
+    }
+    let explained = teams.admin("root", "acl explain ada Publish ada-in").await.stdout;
+    assert!(explained.contains("without `FetchMetadata` on `accounts`"), "{explained}");
+
+    row("bob").await.json(200);
+    let explained = teams.admin("root", "acl explain bob FetchMetadata accounts").await.stdout;
+    assert!(explained.contains("may publish to `ada-in`, whose schema check shows"), "{explained}");
 }

@@ -1,0 +1,46 @@
+//! A stream's schema check shows its schemas to publishers: refusals name fields, and encoded rows get defaults.
+//! This decides who may use that way, and gives the notes of `acl explain` about it.
+
+use liftbridge_auth::{Action, Authorized};
+
+use crate::gate::Shared;
+use crate::needs::{Need, to_read};
+use crate::standing::Standing;
+
+/// How many notes one answer has.
+const NOTES_MAX: usize = 5;
+
+/// Whoever may choose the subject of a stream needs the right to read it at each publish. Otherwise the setting would
+/// outlast that right. Other publishers only follow what the stream's managers have chosen for them.
+pub(crate) fn may_use_subject(standing: &Standing, stream: &str, subject: &str) -> bool {
+    let may = |action| standing.allows(Need::on(action, stream));
+    standing.allows(to_read(subject)) || !(may(Action::CreateStream) || may(Action::AlterStream))
+}
+
+impl Shared {
+    /// The notes about publishing to a checked stream, or about reading its subject.
+    pub(crate) fn ways_by_schema_check(&self, standing: &Standing, need: Need<'_>) -> Vec<String> {
+        let Ok(broker) = self.broker() else { return Vec::new() };
+        let chosen = broker.schemas().chosen_subjects(&Authorized::internal(()));
+        let mut all = chosen.iter().filter_map(|it| note_about(it.stream.as_str(), &it.subject, standing, need));
+        let mut notes = Vec::from_iter(all.by_ref().take(NOTES_MAX));
+        notes.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more checked streams")));
+        notes
+    }
+}
+
+fn note_about(stream: &str, subject: &str, standing: &Standing, need: Need<'_>) -> Option<String> {
+    let publish = Need::on(Action::Publish, stream);
+    let read = to_read(subject);
+    if ![publish, read].contains(&need) || !standing.allows(publish) || standing.allows(read) {
+        return None;
+    }
+    Some(if may_use_subject(standing, stream, subject) {
+        format!("the client may publish to `{stream}`, whose schema check shows fields and defaults of `{subject}`")
+    } else {
+        format!(
+            "the client's messages fail the schema check of `{stream}` without `FetchMetadata` on `{}`",
+            read.resource.name
+        )
+    })
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Identity, Owner};
 use liftbridge_keeper::WARNING_PREFIX;
 use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, Stream};
 use liftbridge_partition::Publish;
@@ -181,8 +181,10 @@ impl LinkCalls<'_> {
     }
 
     /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
-    pub fn schema_check(self, stream: StreamId) -> Option<Intake> {
-        Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, None)
+    pub fn schema_check(self, link: &str, stream: StreamId) -> Option<Intake> {
+        // Each link takes turns of its own, so a costly schema holds up neither other links nor the server's work.
+        let owner = Owner::user(&format!("{}{link}", Identity::LINK_PREFIX));
+        Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
     }
 
     /// The stream `__schemas`. It is created if necessary.

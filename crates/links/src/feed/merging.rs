@@ -186,7 +186,9 @@ impl Merge<'_> {
     /// that check, and the source may have another one or none.
     async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
         let is_ignored = self.feed.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
-        if !is_ignored && let Some(mut intake) = self.feed.links.here().schema_check(self.feed.stream.agreed.id) {
+        if !is_ignored
+            && let Some(mut intake) = self.feed.links.here().schema_check(self.link, self.feed.stream.agreed.id)
+        {
             for (position, batch) in batches.iter().enumerate() {
                 if let Err(trouble) = Box::pin(self.check(&mut intake, batch)).await {
                     self.store(&batches[..position], batch.header().base_offset.max(self.next)).await?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use liftbridge_audit::{AuditConfig, AuditLog};
 use liftbridge_auth::*;
-use liftbridge_broker::{Broker, BrokerConfig};
+use liftbridge_broker::{Broker, BrokerConfig, QueueOwner};
 use liftbridge_commitlog::MemoryVolume;
 use liftbridge_types::BrokerId;
 
@@ -182,4 +182,14 @@ async fn client_ids_share_the_quota_of_their_user_and_amounts_that_come_together
     assert_eq!([slow.quotas().len(), fast.quotas().len()], [4, 2]);
     let slots = [&slow, &slow, &fast, &fast].map(Caller::open_subscription);
     assert_eq!(slots.each_ref().map(Result::is_ok), [true, false, true, false]);
+}
+
+#[tokio::test]
+async fn the_owner_of_an_old_queue_counts_as_removed_if_no_store_has_its_name() {
+    let (gate, _broker) = gate_with(&[], AuditLog::off()).await;
+    let find = async |name: &str| gate.clone().caller_for(&QueueOwner::Name(name.into())).await;
+    assert!(find("ada").await.unwrap_err().contains("can no longer log in"));
+    for name in ["link:eu", "oidc:ada"] {
+        assert_eq!(&*find(name).await.unwrap().identity().name, name);
+    }
 }

@@ -162,7 +162,8 @@ impl Build {
 
     /// A round ends when its messages are committed, so no sync is left for the round of the other server.
     async fn round(&self, way: Way, messages: u64) -> Result<Round, Failure> {
-        let (first, busy_before) = (self.committed(way).await?, processor_time_of(self.server.process_id())?);
+        let first = self.committed(way).await?;
+        let busy_before = processor_time_of(self.server.process_id())?;
         let start = Instant::now();
         let sent = self.run(way, messages).await?;
         while !matches!(way, Way::Consuming(_)) && self.committed(way).await? - first < sent {

@@ -51,7 +51,8 @@ impl Encoder {
         let message = choice.message.as_deref();
         if rule.names_record() && message.is_none() {
             return Err(Stop::Misfit(
-                "the subject depends on the record: name it with the option `message`".to_owned(),
+                "the subject depends on the record: name it with the option `message`, or send an encoded value"
+                    .to_owned(),
             ));
         }
         let (subject, has_id) = (rule.subject(message.unwrap_or_default()), rule.check != SchemaCheck::Plain);

@@ -430,7 +430,7 @@ pub struct SetCursorRequest {
     #[prost(uint64, tag = "100")]
     pub stream_id: u64,
     /// Extension: moves a consumer group that has no members, also backwards. Without it, positions of groups only go
-    /// forward.
+    /// forward. For any other cursor, it marks an operator's change, which the audit log records.
     #[prost(bool, tag = "101")]
     pub reset: bool,
     /// Extension: the group member that commits this position. The commit counts only while the consumer is a member. An

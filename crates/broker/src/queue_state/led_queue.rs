@@ -135,7 +135,8 @@ impl LedQueue {
     }
 
     fn count_memory(&self, led: &mut Led) {
-        let (owner, bytes) = (led.queue.creator.as_ref(), led.dispatcher.bytes());
+        let owner = led.queue.creator.as_ref();
+        let bytes = led.dispatcher.bytes();
         self.memory.resize(owner, std::mem::replace(&mut led.counted_bytes, bytes), bytes);
         led.dispatcher.set_room(if led.is_store_full { 0 } else { self.memory.room(owner) });
     }

@@ -58,7 +58,8 @@ impl OnBehalf {
         let Some(user) = self.0.as_ref().filter(|user| !user.may(action, stream)) else { return Ok(()) };
         let name = user.owner().user_name().unwrap_or("anonymous").escape_debug();
         Err(format!(
-            "`{name}` lacks `{action}` on `{stream}` for the copies of the queue: add that right, or run `queues give`"
+            "`{name}` lacks `{action}` on `{stream}` for the copies of the queue: add that right, or choose another \
+             owner with `queues give`"
         ))
     }
 }

@@ -150,7 +150,8 @@ impl Registry {
     }
 
     pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
-        let (candidate, subject) = (self.candidate(asked)?, asked.subject.as_str());
+        let candidate = self.candidate(asked)?;
+        let subject = asked.subject.as_str();
         let present = match asked.imported {
             Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
             _ => self.version_with(asked, &candidate, false),

@@ -15,8 +15,9 @@ pub trait LinkService: Send + Sync {
     /// The status of the whole cluster.
     fn status(&self) -> BoxFuture<'_, Vec<LinkedStream>>;
 
-    /// Whether a user with rights on only that stream can have brought it into its state.
-    fn can_user_cause(&self, status: &LinkedStream) -> bool;
+    /// Whether this server sees a fault that is more than what one user can do to its own stream.
+    fn degrades_cluster(&self) -> bool;
+
     /// Whether the registry was taken over, and has not yet skipped the ids that its former source may have given out.
     fn has_to_skip_schema_ids(&self) -> bool;
 }

@@ -248,18 +248,15 @@ impl Node {
         let service = self.link_service()?;
         let mut degraded = service.status_here();
         degraded.retain(|it| it.is_degraded);
-        // One user must not be able to degrade the cluster. The alert for the stream fires all the same.
-        let is_warning = degraded.iter().all(|it| service.can_user_cause(it));
-        let prefix = if is_warning { WARNING_PREFIX } else { "" };
+        if degraded.is_empty() {
+            return None;
+        }
+        let prefix = if service.degrades_cluster() { "" } else { WARNING_PREFIX };
         let states = BTreeSet::from_iter(degraded.iter().map(|it| match it.link.as_str() {
             "" => "a stream has no link to its source".to_owned(),
             link => format!("`{link}` is {}", it.state),
         }));
-        (!states.is_empty()).then(|| {
-            format!(
-                "{prefix}links need attention, see `links status`: {}",
-                Vec::from_iter(states.into_iter().take(8)).join(", ")
-            )
-        })
+        let states = Vec::from_iter(states.into_iter().take(8)).join(", ");
+        Some(format!("{prefix}links need attention, see `links status`: {states}"))
     }
 }

@@ -10,7 +10,7 @@ use liftbridge_types::{Offset, StreamId, Timestamp};
 use parking_lot::Mutex;
 
 use crate::call::Life;
-use crate::trouble::{State, Trouble, waiting};
+use crate::trouble::{Severity, State, Trouble, waiting};
 
 const RATE_SPAN: Duration = Duration::from_secs(2);
 /// A source sends a sign of life each 10 seconds.
@@ -21,7 +21,14 @@ const DAY: Duration = Duration::from_hours(24);
 pub(crate) struct Board {
     pub(crate) feeds: BTreeMap<FeedKey, Arc<Mutex<Gauge>>>,
     /// By link. Only the controller has them.
-    pub(crate) findings: BTreeMap<String, Vec<LinkedStreamStatus>>,
+    pub(crate) findings: BTreeMap<String, Vec<Finding>>,
+}
+
+/// What one feed, one steward or the metadata says about a stream.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Finding {
+    pub(crate) status: LinkedStreamStatus,
+    pub(crate) severity: Severity,
 }
 
 impl Board {
@@ -195,9 +202,13 @@ impl Gauge {
         lag
     }
 
-    pub(crate) fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
+    pub(crate) fn finding(&mut self, now: Timestamp) -> Finding {
+        Finding { status: self.status(now), severity: self.condition.shown().severity }
+    }
+
+    fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
         let is_silent = self.condition == Condition::Copying && !self.silence().is_zero();
-        let Trouble { state, detail } =
+        let Trouble { state, detail, .. } =
             if is_silent { waiting("the source is silent") } else { self.condition.shown() };
         LinkedStreamStatus {
             state: state.name().to_owned(),

@@ -25,7 +25,7 @@ use crate::board::Gauge;
 use crate::call::{Delivery, Slot};
 use crate::rules::conflicts::Conflicts;
 use crate::stored::{Link, Stream, span};
-use crate::trouble::{PAUSED_HERE, State, Trouble, waiting};
+use crate::trouble::{PAUSED_IN_SOURCE, State, Trouble, waiting};
 use crate::{Links, UNPACKED_BYTES_MAX};
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -79,7 +79,8 @@ struct Round<'a> {
 
 impl From<CopyStop> for Trouble {
     fn from(stop: CopyStop) -> Self {
-        State::named(&stop.state).because(format_args!("{:.1024}", stop.detail))
+        let trouble = State::named(&stop.state).because(format_args!("{:.1024}", stop.detail));
+        if stop.detail == PAUSED_IN_SOURCE { trouble.caused_by_user() } else { trouble }
     }
 }
 
@@ -118,7 +119,8 @@ impl Feed {
         let partition =
             here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assigned.partition).cloned());
         if partition.is_some_and(|it| it.readonly || it.paused && !it.paused_itself) {
-            return Err(State::Refused.because(PAUSED_HERE));
+            let paused = State::Refused.because("the partition is paused or read-only here: end that with `streams`");
+            return Err(paused.caused_by_user());
         }
         let led = here.led(&agreed.name, agreed.id, self.assigned.partition);
         let led = led.map_err(|_| waiting("the partition has no leader here"))?;
@@ -282,10 +284,12 @@ fn batches_of(delivery: &Delivery, next: Offset, bytes_max: usize) -> Result<Vec
         .flat_map(Batch::records)
         .flatten();
     match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
-        Some(record) => Err(State::Refused.because(format_args!(
-            "message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
-            record.offset
-        ))),
+        Some(record) => {
+            let too_large = State::Refused.because(format_args!(
+"message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
+record.offset));
+            Err(too_large.caused_by_user())
+        }
         None => Ok(batches),
     }
 }

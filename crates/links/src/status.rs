@@ -15,10 +15,10 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use prost::Message;
 
 use crate::Links;
-use crate::board::FeedKey;
+use crate::board::{FeedKey, Finding};
 use crate::source::positions_to_wire;
 use crate::stored::{Link, Stream};
-use crate::trouble::{PAUSED_HERE, PAUSED_IN_SOURCE, State, Trouble, waiting};
+use crate::trouble::{Severity, State, Trouble, waiting};
 
 /// With a very short retention, a user could otherwise make each ordinary lag degrade the cluster.
 const DEGRADING_LAG_MIN: Duration = Duration::from_secs(30);
@@ -28,11 +28,23 @@ const NOTES_MAX: usize = 64;
 
 /// Rows by link and stream. Each row has the worst state of its parts, and the sums of their counts.
 #[derive(Default)]
-struct Table(BTreeMap<(String, String), LinkedStreamStatus>);
+struct Table {
+    rows: BTreeMap<(String, String), LinkedStreamStatus>,
+    /// The streams with a finding that degrades the cluster. Their rows may show a warning with a worse state.
+    faulty: BTreeSet<String>,
+}
 
 impl Table {
+    fn add_finding(&mut self, Finding { status, severity }: Finding) {
+        if severity == Severity::Fault && needs_operator(&status) {
+            self.faulty.insert(status.stream.clone());
+        }
+        self.add(status);
+    }
+
     fn add(&mut self, mut part: LinkedStreamStatus) {
-        let row = self.0.entry((part.link.clone(), part.stream.clone())).or_default();
+        let row = self.rows.entry((part.link.clone(), part.stream.clone())).or_default();
+        row.is_degraded |= needs_operator(&part);
         let rank = |it: &LinkedStreamStatus| (!it.state.is_empty()).then(|| State::named(&it.state));
         if rank(&part) > rank(row) {
             (row.state, row.detail, row.since) = (part.state, part.detail, part.since);
@@ -45,17 +57,20 @@ impl Table {
         row.missed_offsets += part.missed_offsets;
         row.conflicts += part.conflicts;
         row.restarts += part.restarts;
-        row.is_degraded |= part.is_degraded || State::named(&row.state).needs_operator() && !row.state.is_empty();
         row.notes.append(&mut part.notes);
         row.notes.truncate(NOTES_MAX);
     }
 
     /// A row of the metadata stands only where no server knows better.
-    fn add_unless_known(&mut self, part: LinkedStreamStatus) {
-        if self.0.get(&(part.link.clone(), part.stream.clone())).is_none_or(|row| row.state.is_empty()) {
+    fn add_unless_known(&mut self, Finding { status: part, .. }: Finding) {
+        if self.rows.get(&(part.link.clone(), part.stream.clone())).is_none_or(|row| row.state.is_empty()) {
             self.add(part);
         }
     }
+}
+
+fn needs_operator(status: &LinkedStreamStatus) -> bool {
+    status.is_degraded || !status.state.is_empty() && State::named(&status.state).needs_operator()
 }
 
 fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> LinkedStreamStatus {
@@ -74,8 +89,8 @@ fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> Linked
     }
 }
 
-fn with(Trouble { state, detail }: Trouble, row: LinkedStreamStatus) -> LinkedStreamStatus {
-    LinkedStreamStatus { state: state.name().to_owned(), detail, ..row }
+fn with(Trouble { state, detail, severity }: Trouble, row: LinkedStreamStatus) -> Finding {
+    Finding { status: LinkedStreamStatus { state: state.name().to_owned(), detail, ..row }, severity }
 }
 
 impl Links {
@@ -91,18 +106,19 @@ impl Links {
                     source_partition,
                 };
                 let gauges = Vec::from_iter(
-                    self.board.lock().feeds.range(key(0)..=key(u32::MAX)).map(|(_, it)| it.lock().status(now)),
+                    self.board.lock().feeds.range(key(0)..=key(u32::MAX)).map(|(_, it)| it.lock().finding(now)),
                 );
                 let LinkedStreamStatus { link, stream, kind, .. } = row(&links, stream, Some(source));
-                for part in gauges {
+                for Finding { status: part, severity } in gauges {
                     let is_degraded = Duration::from_millis(part.lag_ms) > (retention / 2).max(DEGRADING_LAG_MIN);
-                    table.add(LinkedStreamStatus {
+                    let status = LinkedStreamStatus {
                         link: link.clone(),
                         stream: stream.clone(),
                         kind: kind.clone(),
                         is_degraded,
                         ..part
-                    });
+                    };
+                    table.add_finding(Finding { status, severity });
                 }
             }
             if self.here().is_controller() {
@@ -110,7 +126,7 @@ impl Links {
             }
         }
         let findings = Vec::from_iter(self.board.lock().findings.values().flatten().cloned());
-        findings.into_iter().for_each(|found| table.add(found));
+        findings.into_iter().for_each(|found| table.add_finding(found));
         table
     }
 
@@ -141,14 +157,14 @@ impl Links {
                         last.end - 1,
                         feed.partition
                     );
-                    table.add(with(State::Missed.because(lost), row(links, stream, Some(source))));
+                    table.add_finding(with(State::Missed.because(lost), row(links, stream, Some(source))));
                 }
             }
         }
         let left_alone = stored.own_groups.iter().filter(|_| stored.mirrored.is_some());
         own.notes
             .extend(left_alone.map(|group| format!("`{group}` has committed here, so its position is not copied")));
-        table.add(match &stored.handover {
+        table.add_finding(match &stored.handover {
             Some(Handover::TakesOver(_)) => with(State::TakingOver.because("its partitions commit their gaps"), own),
             Some(Handover::SwitchesUntil(_)) => with(State::Switching.because("it copies the last messages"), own),
             Some(Handover::GivesUp(reason)) => {
@@ -156,10 +172,11 @@ impl Links {
             }
             None if stored.skips_ids => with(State::TakingOver.because("it skips ids"), own),
             None if own.kind == "source" => with(State::Writable.because(""), own),
-            None => own,
+            None => Finding { status: own, ..Finding::default() },
         });
         for source in stored.merged.iter().filter(|it| !it.obstacle.is_empty()) {
-            table.add(with(State::Refused.because(&source.obstacle), row(links, stream, Some(source))));
+            let obstacle = State::Refused.because(&source.obstacle).caused_by_user();
+            table.add_finding(with(obstacle, row(links, stream, Some(source))));
         }
     }
 
@@ -182,7 +199,7 @@ impl Links {
                 table.add_unless_known(with(waiting("no server copies it now"), row(&links, stream, Some(source))));
             }
         }
-        table.0.into_values().collect()
+        table.rows.into_values().collect()
     }
 }
 
@@ -199,25 +216,19 @@ impl LinkService for Links {
                 None if !mirrors.is_empty() => {
                     answer.in_step = self.board.lock().in_step(&mirrors.into_iter().collect())
                 }
-                None => answer.streams = self.table_here().0.into_values().collect(),
+                None => answer.streams = self.table_here().rows.into_values().collect(),
             }
             answer.encode_to_vec().into()
         };
         answering.boxed()
     }
 
-    fn can_user_cause(&self, status: &LinkedStream) -> bool {
-        // The row of the link itself names no stream.
-        let Some(stream) = self.stream(&status.stream) else { return false };
-        let was_demoted = stream.stored.was_source || stream.stored.rival.is_some();
-        let is_paused = [PAUSED_HERE, PAUSED_IN_SOURCE].iter().any(|detail| status.detail.contains(detail));
-        match State::named(&status.state) {
-            State::SourceGone | State::Recreated => true,
-            // A merge also depends on the partitions, the compaction and the schema check that the user has chosen.
-            State::Refused if is_paused || !stream.stored.merged.is_empty() => true,
-            // The user may have made up the cluster to which it has demoted the stream.
-            _ => was_demoted && self.check_compared(&stream).is_err(),
-        }
+    fn degrades_cluster(&self) -> bool {
+        // A user may have made up the cluster to which it has demoted its stream.
+        let is_unconfirmed = |stream: Stream| {
+            (stream.stored.was_source || stream.stored.rival.is_some()) && self.check_compared(&stream).is_err()
+        };
+        self.table_here().faulty.iter().any(|name| !self.stream(name).is_some_and(is_unconfirmed))
     }
 
     fn has_to_skip_schema_ids(&self) -> bool {
@@ -226,7 +237,7 @@ impl LinkService for Links {
 
     fn status_here(&self) -> Vec<LinkedStream> {
         self.table_here()
-            .0
+            .rows
             .into_values()
             .filter(|row| !row.state.is_empty())
             .map(finished)

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 pub(crate) use self::adopting::{Chosen, refused};
 pub(crate) use self::following::chosen_by;
 use crate::Links;
+use crate::board::Finding;
 use crate::remote::Remote;
 use crate::stored::{Link, Stream};
 use crate::trouble::{State, Trouble};
@@ -45,17 +46,21 @@ pub(crate) struct Steward {
 
 /// What a round has found, by stream. The empty name stands for the link.
 #[derive(Default)]
-struct Findings(BTreeMap<String, LinkedStreamStatus>);
+struct Findings(BTreeMap<String, Finding>);
 
 impl Findings {
     fn of(&mut self, stream: &str) -> &mut LinkedStreamStatus {
-        self.0.entry(stream.to_owned()).or_default()
+        &mut self.0.entry(stream.to_owned()).or_default().status
     }
 
-    fn add(&mut self, stream: &str, Trouble { state, detail }: Trouble) {
-        let found = self.of(stream);
-        if found.state.is_empty() || State::named(&found.state) < state {
-            (found.state, found.detail) = (state.name().to_owned(), detail);
+    fn add(&mut self, stream: &str, Trouble { state, detail, severity }: Trouble) {
+        let found = self.0.entry(stream.to_owned()).or_default();
+        if found.status.state.is_empty() || State::named(&found.status.state) < state {
+            found.status.state = state.name().to_owned();
+            found.status.detail = detail;
+        }
+        if state.needs_operator() {
+            found.severity = found.severity.max(severity);
         }
     }
 }
@@ -98,9 +103,11 @@ impl Steward {
             self.followed = self.of_streams.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
         self.of_streams.iter().for_each(|(name, trouble)| findings.add(name, trouble.clone()));
-        self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(|Trouble { state, detail }| {
-            state.because(format_args!("the positions of groups are not copied: {detail}"))
-        })?;
+        self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(
+            |Trouble { state, detail, .. }| {
+                state.because(format_args!("the positions of groups are not copied: {detail}"))
+            },
+        )?;
         self.finish_switches(&ready).await
     }
 
@@ -137,10 +144,11 @@ impl Steward {
     fn show(&self, findings: Findings) {
         let (now, mut board) = (self.links.here().now().as_nanos(), self.links.board.lock());
         let before = board.findings.remove(&self.link.name).unwrap_or_default();
-        let before = BTreeMap::from_iter(before.iter().map(|it| ((&it.stream, &it.state), it.since)));
-        let shown = findings.0.into_iter().map(|(stream, found)| {
-            let since = before.get(&(&stream, &found.state)).copied().unwrap_or(now);
-            LinkedStreamStatus { link: self.link.name.clone(), stream, since, ..found }
+        let before = before.iter().map(|Finding { status, .. }| ((&status.stream, &status.state), status.since));
+        let before = BTreeMap::from_iter(before);
+        let shown = findings.0.into_iter().map(|(stream, Finding { status, severity })| {
+            let since = before.get(&(&stream, &status.state)).copied().unwrap_or(now);
+            Finding { status: LinkedStreamStatus { link: self.link.name.clone(), stream, since, ..status }, severity }
         });
         board.findings.insert(self.link.name.clone(), shown.collect());
     }

@@ -7,8 +7,7 @@ use liftbridge_broker::LinkError;
 use liftbridge_types::Timestamp;
 use tonic::{Code, Status};
 
-/// The details of the two refusals that a stream's user can cause for a mirror.
-pub(crate) const PAUSED_HERE: &str = "the partition is paused or read-only here: end that with `streams`";
+/// A source sends only a state and its detail. The copying cluster knows a pause by this text, so it never changes.
 pub(crate) const PAUSED_IN_SOURCE: &str = "the partition is paused in the source: resume it there";
 
 macro_rules! states {
@@ -61,7 +60,11 @@ impl State {
     }
 
     pub(crate) fn because(self, detail: impl Display) -> Trouble {
-        Trouble { state: self, detail: detail.to_string() }
+        let severity = match self {
+            Self::SourceGone | Self::Recreated => Severity::Warning,
+            _ => Severity::Fault,
+        };
+        Trouble { state: self, detail: detail.to_string(), severity }
     }
 }
 
@@ -70,6 +73,24 @@ impl State {
 pub(crate) struct Trouble {
     pub(crate) state: State,
     pub(crate) detail: String,
+    pub(crate) severity: Severity,
+}
+
+impl Trouble {
+    /// Marks what a user with rights on only that stream can bring about.
+    pub(crate) fn caused_by_user(self) -> Self {
+        Self { severity: Severity::Warning, ..self }
+    }
+}
+
+/// What `cluster health` makes of a stream that needs an operator. Its alert fires either way.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// The cluster stays healthy, because one user must not be able to degrade it.
+    #[default]
+    Warning,
+    /// The cluster is degraded.
+    Fault,
 }
 
 /// A time for operators, to the second.
@@ -103,7 +124,7 @@ impl From<LinkError> for Trouble {
 }
 
 impl From<Trouble> for LinkError {
-    fn from(Trouble { state, detail }: Trouble) -> Self {
+    fn from(Trouble { state, detail, .. }: Trouble) -> Self {
         if state == State::Waiting { Self::Unavailable(detail) } else { Self::Refused(detail) }
     }
 }

@@ -52,7 +52,7 @@ impl Feed {
     pub(super) async fn merge(&self, led: &LedPartition, conflicts: Conflicts) -> Result<Infallible, Trouble> {
         let (source, notes, parted) = (&self.assigned.source, self.notes(), State::Parted.name());
         if !source.obstacle.is_empty() {
-            return Err(State::Refused.because(&source.obstacle));
+            return Err(State::Refused.because(&source.obstacle).caused_by_user());
         }
         let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
         let last = Last::of(led, producer).await?;
@@ -214,11 +214,12 @@ impl Merge<'_> {
 
     fn failed_check(&self, offset: Offset, error: PublishError) -> Trouble {
         let PublishError::Schema { reason } = error else { return not_stored(error) };
-        State::Refused.because(format_args!(
+        let refused = State::Refused.because(format_args!(
             "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
              repeat `links merge` with all its options and `--ignore-schemas`",
             self.feed.assigned.source_partition
-        ))
+        ));
+        refused.caused_by_user()
     }
 
     /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin

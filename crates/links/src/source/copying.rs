@@ -135,7 +135,7 @@ impl Links {
 }
 
 impl From<Trouble> for CopyStop {
-    fn from(Trouble { state, detail }: Trouble) -> Self {
+    fn from(Trouble { state, detail, .. }: Trouble) -> Self {
         Self { state: state.name().to_owned(), detail, ..Self::default() }
     }
 }

@@ -27,7 +27,10 @@ impl Steward {
             };
             outcomes.push((stream.name().to_owned(), outcome));
         }
-        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))).collect()
+        // These refusals are about the name or the settings of one stream, which its users choose.
+        let judged =
+            |trouble: Trouble| if trouble.state == State::Refused { trouble.caused_by_user() } else { trouble };
+        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, judged(outcome.err()?)))).collect()
     }
 
     /// Takes the new streams of the source.

@@ -278,3 +278,24 @@ async fn a_commit_in_the_mirror_outlives_a_restart_and_a_position_passes_a_marke
     us.until_output("cursors get reader orders", "3").await;
     us.assert_refuses("publish orders d", "the stream mirrors eu/orders").await;
 }
+
+#[tokio::test]
+async fn a_taken_name_is_only_a_warning_and_a_deletion_hides_no_missed_messages() {
+    let (eu, us) = mirrored("").await;
+    us.run("links mirror eu taken*").await;
+    for site in [&us, &eu] {
+        site.run("streams create taken").await;
+    }
+    us.until_state("taken", "refused").await;
+    let health = us.run("cluster health").await;
+    assert!(health.contains("links need attention") && !health.contains("degraded"), "{health}");
+
+    eu.proxy.cut(true);
+    eu.publish("orders", "a b").await;
+    eu.run("streams truncate orders --before 1 --yes").await;
+    eu.proxy.cut(false);
+    us.until_state("orders", "missed").await;
+    eu.run("streams delete orders --yes").await;
+    us.until_state("orders", "source-gone").await;
+    us.until_output("cluster health", "degraded").await;
+}

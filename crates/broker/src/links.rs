@@ -182,7 +182,7 @@ impl LinkCalls<'_> {
 
     /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
     pub fn schema_check(self, link: &str, stream: StreamId) -> Option<Intake> {
-        // Each link takes turns of its own, so a costly schema holds up neither other links nor the server's work.
+        // Each link has its own turns in the compute pool. An operator has chosen the merge, so it needs no right.
         let owner = Owner::user(&format!("{}{link}", Identity::LINK_PREFIX));
         Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
     }

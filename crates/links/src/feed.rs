@@ -2,6 +2,7 @@
 //! so an attempt may end anywhere.
 
 mod last_merged;
+mod merge_check;
 mod merging;
 mod mirroring;
 mod rivals;

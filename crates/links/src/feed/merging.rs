@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_broker::{CheckedBatch, Intake, LedPartition, MergeTerms, PublishError};
+use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
 use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
 use liftbridge_types::{
@@ -13,6 +13,7 @@ use liftbridge_types::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::last_merged::Last;
+use super::merge_check::Unfinished;
 use super::rivals::Rivals;
 use super::{Feed, batches_of, not_stored, unusable};
 use crate::call::Delivery;
@@ -182,44 +183,20 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Stores the batches before the first one that fails the stream's schema check. The stream's readers rely on
-    /// that check, and the source may have another one or none.
+    /// Stores the batches as far as they pass the stream's schema check.
     async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
-        let is_ignored = self.feed.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
+        let feed = self.feed;
+        let is_ignored = feed.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
         if !is_ignored
-            && let Some(mut intake) = self.feed.links.here().schema_check(self.link, self.feed.stream.agreed.id)
+            && let Some(intake) = feed.links.here().schema_check(self.link, feed.stream.agreed.id)
+            && let Err(Unfinished { passed_to, trouble }) = Box::pin(feed.check_merged(intake, batches)).await
         {
-            for (position, batch) in batches.iter().enumerate() {
-                if let Err(trouble) = Box::pin(self.check(&mut intake, batch)).await {
-                    self.store(&batches[..position], batch.header().base_offset.max(self.next)).await?;
-                    return Err(trouble);
-                }
-            }
+            let offsets = self.next..passed_to;
+            let passed: Result<Vec<Batch>, _> = batches.iter().filter_map(|it| it.part(&offsets).transpose()).collect();
+            self.store(&passed.map_err(unusable)?, passed_to).await?;
+            return Err(trouble);
         }
         self.store(batches, end).await
-    }
-
-    async fn check(&self, intake: &mut Intake, batch: &Batch) -> Result<(), Trouble> {
-        let now = self.feed.links.here().now();
-        for record in batch.records() {
-            let record = record.map_err(unusable)?;
-            if record.offset >= self.next && !record.is_expired(now) {
-                let message = Message { key: record.key, value: record.value, headers: record.headers };
-                intake.check_copy(&message).await.map_err(|error| self.failed_check(record.offset, error))?;
-            }
-            tokio::task::consume_budget().await;
-        }
-        Ok(())
-    }
-
-    fn failed_check(&self, offset: Offset, error: PublishError) -> Trouble {
-        let PublishError::Schema { reason } = error else { return not_stored(error) };
-        let refused = State::Refused.because(format_args!(
-            "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
-             repeat `links merge` with all its options and `--ignore-schemas`",
-            self.feed.assigned.source_partition
-        ));
-        refused.caused_by_user()
     }
 
     /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin

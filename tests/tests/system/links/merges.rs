@@ -164,3 +164,29 @@ async fn a_user_who_stops_its_merged_stream_does_not_degrade_the_cluster() {
     let health = target.run("cluster health").await;
     assert!(!health.contains("degraded"), "{health}");
 }
+
+#[tokio::test]
+#[ignore = "slow: its checks keep a processor busy for seconds"]
+async fn a_merge_with_slow_checks_goes_on_in_steps_and_stores_each_message_once() {
+    let source = Site::start().await;
+    let target = Site::start().await;
+    let schema = target.directory.path().join("nulls.avsc");
+    std::fs::write(&schema, r#"{"type":"array","items":"null"}"#).unwrap();
+    target.run(&format!("schemas put stream-value {}", schema.display())).await;
+    target.run("streams create stream --schema-check full").await;
+    source.run("streams create stream").await;
+    // Schema 1, and an array of 999,000 nulls.
+    let costly = &b"\0\0\0\0\x01\xb0\xf9\x79\0"[..];
+    for number in 0..2000 {
+        source.client.publish_acked("stream", Outgoing::new(costly).key(number.to_string())).await.unwrap();
+    }
+    target.link("eu", &source).await;
+    target.run("links merge eu stream").await;
+    target.until_output("links status", "takes turns with other copies").await;
+    assert!(!messages(&target.client, "stream").await.is_empty());
+
+    target.run("streams alter stream --schema-check id").await;
+    let merged = until(async || messages(&target.client, "stream").await, |all| all.len() >= 2000).await;
+    let keys = |all: Vec<liftbridge_client::ReceivedMessage>| Vec::from_iter(all.into_iter().map(|it| it.key));
+    assert_eq!(keys(merged), keys(messages(&source.client, "stream").await));
+}

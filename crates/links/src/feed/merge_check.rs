@@ -1,0 +1,66 @@
+//! The schema check of merged messages. The stream's readers rely on it, and the source may have another one or none.
+
+use std::time::Duration;
+
+use liftbridge_broker::{Intake, PublishError};
+use liftbridge_commitlog::Batch;
+use liftbridge_types::{Message, Offset};
+use tokio::time::Instant;
+
+use super::{Feed, not_stored, unusable};
+use crate::trouble::{State, Trouble, waiting};
+
+/// A round holds memory that all links share. So its check begins no further batch after this time.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(2);
+/// Only after this time does it end within a batch, whose messages may have been published atomically.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A check that has ended before the last message.
+pub(super) struct Unfinished {
+    /// The messages before this offset of the source may be stored.
+    pub(super) passed_to: Offset,
+    pub(super) trouble: Trouble,
+}
+
+impl Feed {
+    /// Checks batches that follow each other without a gap.
+    pub(super) async fn check_merged(&self, mut intake: Intake, batches: &[Batch]) -> Result<(), Unfinished> {
+        let began = Instant::now();
+        let now = self.links.here().now();
+        for batch in batches {
+            let start = batch.header().base_offset;
+            if began.elapsed() > ROUND_TIME_MAX {
+                return Err(too_slow(start));
+            }
+            let refused = |trouble| Unfinished { passed_to: start, trouble };
+            for record in batch.records() {
+                let record = record.map_err(|error| refused(unusable(error)))?;
+                if began.elapsed() > BATCH_TIME_MAX {
+                    return Err(too_slow(record.offset));
+                }
+                if !record.is_expired(now) {
+                    let message = Message { key: record.key, value: record.value, headers: record.headers };
+                    let verdict = intake.check_copy(&message).await;
+                    verdict.map_err(|error| refused(self.failed_check(record.offset, error)))?;
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn failed_check(&self, offset: Offset, error: PublishError) -> Trouble {
+        let PublishError::Schema { reason } = error else { return not_stored(error) };
+        let refused = State::Refused.because(format_args!(
+            "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
+             repeat `links merge` with all its options and `--ignore-schemas`",
+            self.assigned.source_partition
+        ));
+        refused.caused_by_user()
+    }
+}
+
+fn too_slow(passed_to: Offset) -> Unfinished {
+    let trouble = waiting("the schema check here is slow, so the merge takes turns with other copies");
+    Unfinished { passed_to, trouble: trouble.caused_by_user() }
+}

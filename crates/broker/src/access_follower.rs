@@ -21,8 +21,8 @@ pub trait AccessFollower: Send + Sync {
     /// Whether a client may read the schemas of a subject now.
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;
 
-    /// Whether a client may publish to a stream that checks its messages against this fixed subject.
-    fn may_use_subject(&self, client: &Identity, stream: &str, subject: &str) -> bool;
+    /// Whether a client may choose the subject against which a stream checks its messages.
+    fn may_choose_subject(&self, client: &Identity, stream: &str) -> bool;
 
     /// The owner of a queue as its store knows it now. The error says why nothing can be done for it.
     fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>>;

@@ -9,6 +9,7 @@ mod decoding;
 mod following;
 mod intake;
 mod lookups;
+mod rights;
 mod walk;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -22,7 +22,7 @@ use crate::metrics::POLICY_VERSION;
 use crate::needs::to_read;
 use crate::refusal::Refusal;
 use crate::room::Pools;
-use crate::schema_ways::may_use_subject;
+use crate::schema_ways::may_choose_subject;
 use crate::standing::Standing;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
@@ -216,9 +216,7 @@ impl Shared {
             self.generation.store(generation, Ordering::Release);
         });
     }
-}
 
-impl Shared {
     /// The present rights of a client. `None` in a mode that refuses nothing.
     fn enforced_standing(&self, client: &Identity) -> Option<Standing> {
         let view = self.view();
@@ -245,8 +243,8 @@ impl AccessFollower for Shared {
         self.enforced_standing(client).is_none_or(|standing| standing.allows(to_read(subject)))
     }
 
-    fn may_use_subject(&self, client: &Identity, stream: &str, subject: &str) -> bool {
-        self.enforced_standing(client).is_none_or(|standing| may_use_subject(&standing, stream, subject))
+    fn may_choose_subject(&self, client: &Identity, stream: &str) -> bool {
+        self.enforced_standing(client).is_none_or(|standing| may_choose_subject(&standing, stream))
     }
 
     fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>> {

@@ -1,5 +1,5 @@
 //! A stream's schema check shows its schemas to publishers: refusals name fields, and encoded rows get defaults.
-//! This decides who may use that way, and gives the notes of `acl explain` about it.
+//! These are the notes of `acl explain` about that way.
 
 use liftbridge_auth::{Action, Authorized};
 
@@ -10,11 +10,9 @@ use crate::standing::Standing;
 /// How many notes one answer has.
 const NOTES_MAX: usize = 5;
 
-/// Whoever may choose the subject of a stream needs the right to read it at each publish. Otherwise the setting would
-/// outlast that right. Other publishers only follow what the stream's managers have chosen for them.
-pub(crate) fn may_use_subject(standing: &Standing, stream: &str, subject: &str) -> bool {
-    let may = |action| standing.allows(Need::on(action, stream));
-    standing.allows(to_read(subject)) || !(may(Action::CreateStream) || may(Action::AlterStream))
+/// Whether the client can give this stream a subject.
+pub(crate) fn may_choose_subject(standing: &Standing, stream: &str) -> bool {
+    [Action::CreateStream, Action::AlterStream].into_iter().any(|action| standing.allows(Need::on(action, stream)))
 }
 
 impl Shared {
@@ -35,12 +33,10 @@ fn note_about(stream: &str, subject: &str, standing: &Standing, need: Need<'_>) 
     if ![publish, read].contains(&need) || !standing.allows(publish) || standing.allows(read) {
         return None;
     }
-    Some(if may_use_subject(standing, stream, subject) {
-        format!("the client may publish to `{stream}`, whose schema check shows fields and defaults of `{subject}`")
+    Some(if may_choose_subject(standing, stream) {
+        let resource = read.resource.name;
+        format!("the client's messages fail the schema check of `{stream}` without `FetchMetadata` on `{resource}`")
     } else {
-        format!(
-            "the client's messages fail the schema check of `{stream}` without `FetchMetadata` on `{}`",
-            read.resource.name
-        )
+        format!("the client may publish to `{stream}`, whose schema check shows fields and defaults of `{subject}`")
     })
 }

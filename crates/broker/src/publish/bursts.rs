@@ -10,6 +10,7 @@ use liftbridge_types::{LeaderEpoch, Subject};
 use crate::broker::Broker;
 use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
 use crate::publish::parking::Parking;
+use crate::publish::publish_one::Sender;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::schemas::{Intake, Unready};
@@ -86,7 +87,8 @@ impl Bursts {
             None => Some((publish, reply())),
         };
         let Some((publish, reply)) = unparked else { return };
-        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, owner));
+        let intake =
+            burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, Sender::Client(owner)));
         let checked = Intake::check_now(intake.as_mut(), &publish);
         burst.messages.belongs_to(owner);
         let cost = match checked {

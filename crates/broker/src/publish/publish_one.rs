@@ -30,6 +30,15 @@ const EXPECTED_OFFSET_OF_SUBJECT: i64 = 0;
 /// How long a publisher can wait at most for an answer that never comes, whatever deadline the client sets.
 const PATIENCE_MAX: Duration = Duration::from_hours(1);
 
+/// Who has put a message on a subject.
+#[derive(Clone, Copy)]
+pub(crate) enum Sender<'a> {
+    /// A client that has published to the subject.
+    Client(Option<&'a Owner>),
+    /// The server, which copies what this client has published to a stream.
+    CopyFor(Option<&'a Owner>),
+}
+
 impl PublishCalls<'_> {
     /// Hands a message to its partition, and resumes the partition if it is paused. Waits only while admission has
     /// no room. The outcome goes to `reply`, refusals included.
@@ -180,24 +189,29 @@ impl PublishCalls<'_> {
         }
         let message = SubjectMessage::new(subject.as_str(), message, ack_policy, expected_offset);
         let replies = reply.of_each(partitions.iter().map(|partition| partition.route()));
-        self.publish_on(owner.as_ref(), &subject, &partitions, message, replies).await;
+        self.publish_on(Sender::Client(owner.as_ref()), &subject, &partitions, message, replies).await;
     }
 
     /// Hands a message that was published on `subject` to each of these partitions. `replies` has one reply for
     /// each partition, in the same order.
     pub(crate) async fn publish_on(
         self,
-        owner: Option<&Owner>,
+        sender: Sender<'_>,
         subject: &Subject,
         partitions: &[Arc<LocalPartition>],
         message: SubjectMessage<'_>,
         replies: Vec<PublishReply>,
     ) {
+        let owner = match sender {
+            Sender::Client(owner) => owner,
+            // The publisher's next messages may hold all its share of admission while they wait for this copy.
+            Sender::CopyFor(_) => None,
+        };
         let mut holding = Vec::new();
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = match Intake::check(self.intake_of(partition, owner).as_mut(), request, None).await {
+            let mut burst = match Intake::check(self.intake_of(partition, sender).as_mut(), request, None).await {
                 Ok(checked) => Burst::of(owner, checked, reply),
                 Err(refusal) => {
                     reply.answer(Err(refusal));
@@ -215,8 +229,13 @@ impl PublishCalls<'_> {
     }
 
     /// The checks for messages that reach a partition by its subject.
-    pub(super) fn intake_of(self, partition: &LocalPartition, client: Option<&Owner>) -> Option<Intake> {
-        Intake::of(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?, client)
+    pub(super) fn intake_of(self, partition: &LocalPartition, sender: Sender<'_>) -> Option<Intake> {
+        let stream = self.node.replicas.streams.get(partition.route().stream.as_str())?;
+        let intake = match sender {
+            Sender::Client(client) => Intake::of(self.broker, &stream, client),
+            Sender::CopyFor(publisher) => Intake::of_copy(self.broker, &stream, publisher),
+        };
+        intake.map(Intake::logging_refusals)
     }
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether

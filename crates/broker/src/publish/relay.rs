@@ -13,6 +13,7 @@ use liftbridge_types::{AckPolicy, Header, MESSAGE_ID_HEADER, Message, Stamp, Sub
 use crate::audience::{AckInbox, Announced, Audience, InboxAcks};
 use crate::broker::PublishCalls;
 use crate::node::Node;
+use crate::publish::publish_one::Sender;
 use crate::requests::SubjectMessage;
 use crate::streams::{LocalPartition, Served, Target};
 
@@ -58,7 +59,7 @@ impl PublishCalls<'_> {
 
     /// Hands a message of this partition to all other receivers on the subject. With
     /// `acks`, the outcomes of the other partitions go to an inbox. Returns whether partitions of other streams got
-    /// the message. Their schema checks use the rights and the turns of `publisher`.
+    /// the message. Their schema checks take the turns of `publisher`.
     pub(crate) async fn relay(
         self,
         publisher: Option<&Owner>,
@@ -90,7 +91,7 @@ impl PublishCalls<'_> {
             None => PublishReply::unheard(),
         };
         let replies = reached.iter().map(reply_of).collect();
-        self.publish_on(publisher, subject, &reached, message, replies).await;
+        self.publish_on(Sender::CopyFor(publisher), subject, &reached, message, replies).await;
         !reached.is_empty()
     }
 }

@@ -14,6 +14,7 @@ use liftbridge_types::Message;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
+use super::rights;
 use super::walk::{Budget, Walk};
 use crate::broker::{Broker, SchemaCalls};
 use crate::requests::StreamOutline;
@@ -41,7 +42,7 @@ const TOO_COSTLY: &str = "the checks of this request take more than the limit of
 const COUNTED_JOB_TIME_MAX: Duration = Duration::from_secs(2);
 /// The most messages of a batch that a refusal names.
 const REFUSALS_MAX: usize = 100;
-/// How often the log tells of counted messages of one stream.
+/// How often the log tells of counted or refused messages of one stream.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 
 /// Messages that their stream takes, as far as schemas go.
@@ -90,6 +91,7 @@ pub struct Intake {
     denial: Option<String>,
     /// Whether the messages are checked again when they are published. Then only refusals are counted.
     is_rehearsal: bool,
+    logs_refusals: bool,
     /// Whether a check has been too costly for its pass. From then on, all checks run in time slices.
     is_costly: bool,
     /// How long its jobs have taken, and how long they may take.
@@ -111,7 +113,19 @@ impl Intake {
     pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
         let lookups = Lookups::new(broker, client, rules.only_counts);
-        Some(Self { denial: denial_for(broker, rules, client), ..Self::with(rules, lookups, Judge::hurried) })
+        Some(Self { denial: rights::denial(broker, rules, client), ..Self::with(rules, lookups, Judge::hurried) })
+    }
+
+    /// The same for the copy of a message that `publisher` has sent to another stream.
+    pub(crate) fn of_copy(broker: &Broker, stream: &LocalStream, publisher: Option<&Owner>) -> Option<Self> {
+        let rules = stream.schemas.as_ref()?;
+        let client = publisher.map(|publisher| rights::client_of_copy(broker, rules, publisher));
+        Self::of(broker, stream, client.as_ref())
+    }
+
+    /// For messages that came by a subject. Often nobody hears their refusals.
+    pub(crate) fn logging_refusals(self) -> Self {
+        Self { logs_refusals: true, ..self }
     }
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
@@ -123,6 +137,7 @@ impl Intake {
             lookups,
             denial: None,
             is_rehearsal: false,
+            logs_refusals: false,
             is_costly: false,
             time_used: Duration::ZERO,
             time_max: TIME_MAX,
@@ -403,25 +418,24 @@ impl Intake {
         for (total, count) in totals.results.iter().zip(walk.counts).filter(|(_, count)| *count > 0) {
             total.fetch_add(count, Ordering::Relaxed);
         }
-        let Some(reason) = walk.counted.take() else { return };
-        let mut logged_at = totals.logged_at.lock();
-        if logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
-            *logged_at = Some(Instant::now());
-            tracing::warn!(stream = %self.rules.stream, "a message is stored although it does not fit: {reason}");
+        let stream = &self.rules.stream;
+        if let Some(reason) = walk.counted.take().filter(|_| self.may_log()) {
+            tracing::warn!(%stream, "a message is stored although it does not fit: {reason}");
+        }
+        if let Some(first) = walk.refused.first().filter(|_| self.logs_refusals && self.may_log()) {
+            tracing::warn!(%stream, "a message from the stream's subject is not stored: {}", first.refusal);
         }
     }
-}
 
-fn denial_for(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> Option<String> {
-    let client = client?.identity()?;
-    let stream = rules.stream.as_str();
-    let may_use =
-        |subject| broker.node.access.follower().is_some_and(|gate| gate.may_use_subject(client, stream, subject));
-    let subject = rules.chosen_subjects.iter().map(String::as_str).find(|subject| !may_use(*subject))?;
-    Some(format!(
-        "the client manages `{stream}`, and may not read its subject `{subject}`: ask for the right `FetchMetadata`, \
-         or give the stream another subject"
-    ))
+    /// True once in each [`LOG_PAUSE`].
+    fn may_log(&self) -> bool {
+        let mut logged_at = self.rules.counts.logged_at.lock();
+        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE);
+        if is_due {
+            *logged_at = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl Walk {

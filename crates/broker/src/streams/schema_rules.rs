@@ -31,7 +31,7 @@ impl CheckResult {
 pub(crate) struct CheckCounts {
     /// By [`CheckResult`].
     pub(crate) results: [AtomicU64; CheckResult::NAMES.len()],
-    /// When the log has last told of a counted message.
+    /// When the log has last told of a counted or refused message.
     pub(crate) logged_at: Mutex<Option<Instant>>,
 }
 

@@ -49,16 +49,21 @@ async fn a_batch_whose_check_takes_several_jobs_is_checked_to_its_end() {
 }
 
 #[tokio::test]
-async fn a_copy_for_another_stream_on_the_subject_is_checked_with_the_rights_of_its_publisher() {
+async fn a_copy_by_a_subject_needs_the_right_of_its_publisher_only_in_a_stream_of_its_own() {
     let options = enforcing().with_config("nats.embedded: true").with_config("nats.listen: 127.0.0.1:0");
     let teams = Teams::start_with(options).await;
     let id = teams.register("Deal", "JSON", json!({ "title": "Deal", "type": "integer" })).await;
-    teams.run("root", "streams create ada-copy --subject ada-in --schema-check full --schema-subject @").await;
+    for name in ["ada-copy", "archive"] {
+        let line = format!("streams create {name} --subject ada-in --schema-check full --schema-subject @");
+        teams.run("root", &line).await;
+    }
 
     teams.publish("ada", "ada-in", [&id[..], b"1"].concat()).await.json(200);
     teams.root.add(&["allow ada FetchMetadata stream:Deal"]).await;
     teams.publish("ada", "ada-in", [&id[..], b"2"].concat()).await.json(200);
+    teams.until_count("archive", 2).await;
     teams.until_count("ada-copy", 1).await;
+    assert!(teams.server.stderr().so_far().contains("a message from the stream's subject is not stored"));
     let page = teams.get("root", "/v1/streams/ada-copy/messages?from=earliest&values=decoded").await.json(200);
     assert_eq!(page["messages"][0]["json"], 2, "{page}");
 }

@@ -181,7 +181,7 @@ def test_slow_calls_and_batches_are_logged_with_their_stages(new_server):
     server.create("weather")
 
     def logged(**fields):
-        # Lines beyond ten a second are left out, so one publish may not be enough.
+        # Lines beyond one a second are left out, so one publish may not be enough.
         server.admin("publish", "weather", "x", "--ack", "all")
         return next((line for line in lines(server) if fields.items() <= line.items()), None)
 

@@ -20,7 +20,7 @@ impl OpenLog {
             stages.append.record(append);
             stages.commit.record(commit);
             lag.record(commit.as_secs_f64() * 1000.0);
-            if let Some(left_out) = slow::gets_a_line(took) {
+            if let Some(left_out) = slow::gets_a_line("batch", took) {
                 tracing::warn!(stream = %context.route.stream, partition = %context.route.partition, ?took, ?queue,
                     ?append, sync = ?self.sync_time, ?commit, left_out, "slow batch");
             }

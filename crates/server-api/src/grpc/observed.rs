@@ -12,6 +12,9 @@ use crate::metrics::code_name;
 /// The calls that get a span. A subscription's span ends when it has begun.
 const TRACED: [&str; 3] = ["Publish", "PublishToSubject", "Subscribe"];
 
+/// This call lasts as long as its client wants to wait, so its time says nothing about the server.
+const WAITS_FOR_MESSAGES: &str = "Take";
+
 /// A call that is under way.
 pub(super) struct Observed {
     rpc: &'static str,
@@ -40,7 +43,9 @@ impl Observed {
             span.set(names::RPC_STATUS, code.as_str());
             result.as_ref().err().inspect(|status| span.fail(&code, status.message().to_owned()));
         }
-        if let Some(left_out) = slow::gets_a_line(took) {
+        if rpc != WAITS_FOR_MESSAGES
+            && let Some(left_out) = slow::gets_a_line(rpc, took)
+        {
             let (client, address) =
                 (caller.as_ref().map(|it| &*it.identity().name), caller.as_ref().and_then(Caller::address));
             let (address, trace_id) = (address.map(|it| it.to_string()), span.map(|span| span.context().trace_id()));

@@ -158,7 +158,14 @@ impl Gauge {
         if std::mem::replace(&mut self.condition, Condition::Copying) != Condition::Copying {
             self.since = now;
         }
-        (self.next, self.source_end, self.is_end_noted) = (Offset::new(piece.next), Offset::new(piece.end), false);
+        self.source_end = Offset::new(piece.end);
+        self.is_end_noted = false;
+        self.on_progress(Offset::new(piece.next), bytes, time, now);
+    }
+
+    /// All before `next` is stored, which may be only a part of a piece. `time` is that of the last message.
+    pub(crate) fn on_progress(&mut self, next: Offset, bytes: u64, time: Option<Timestamp>, now: Timestamp) {
+        self.next = next;
         self.behind_since = time.or(self.behind_since).or(Some(now));
         self.measure_lag(now);
         self.behind_since = self.behind_since.filter(|_| self.next < self.source_end);

@@ -208,7 +208,10 @@ impl Feed {
     /// Waits until a round is stored. The pieces behind it take the credit of the whole call. So a slow round gives up
     /// its slot, and the next attempt asks for them again.
     async fn keeping(&self, slot: Slot, storing: impl Future<Output = Result<(), Trouble>>) -> Result<Slot, Trouble> {
-        let slow = || waiting("the last messages wait for the clock, the disk or a replica here");
+        let slow = || match self.schema_check() {
+            Some(_) => waiting("the last messages wait for their schema check, or to be stored here").caused_by_user(),
+            None => waiting("the last messages wait for the clock, the disk or a replica here"),
+        };
         let (mut slot, mut storing) = (Some(slot), pin!(storing));
         loop {
             if let Ok(stored) = timeout(ROUND_PATIENCE, &mut storing).await {
@@ -287,8 +290,10 @@ fn batches_of(delivery: &Delivery, next: Offset, bytes_max: usize) -> Result<Vec
     match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
         Some(record) => {
             let too_large = State::Refused.because(format_args!(
-"message {} is above this cluster's limit of {bytes_max} bytes: raise `clustering.replication.max.bytes`",
-record.offset));
+                "message {} is above this cluster's limit of {bytes_max} bytes: raise \
+                 `clustering.replication.max.bytes`",
+                record.offset
+            ));
             Err(too_large.caused_by_user())
         }
         None => Ok(batches),

@@ -119,7 +119,11 @@ impl Teams {
 
     /// Waits until the server has tried a copy, and has kept the message for this reason.
     async fn until_copy_waits(&self, reason: &str) {
-        let is_it = |line: &str| line.contains("failed messages wait for their copies") && line.contains(reason);
+        self.until_logged("failed messages wait for their copies", reason).await;
+    }
+
+    async fn until_logged(&self, message: &str, reason: &str) {
+        let is_it = |line: &str| line.contains(message) && line.contains(reason);
         within(reason, async {
             while !self.server.stderr().so_far().lines().any(is_it) {
                 next_check().await;

@@ -7,7 +7,7 @@ use liftbridge_commitlog::Batch;
 use liftbridge_types::{Message, Offset};
 use tokio::time::Instant;
 
-use super::{Feed, not_stored, unusable};
+use super::{Feed, Job, not_stored, unusable};
 use crate::trouble::{State, Trouble, waiting};
 
 /// A round holds memory that all links share. So its check begins no further batch after this time.
@@ -23,6 +23,15 @@ pub(super) struct Unfinished {
 }
 
 impl Feed {
+    /// `None` for a mirror, and for a merge without a check.
+    pub(super) fn schema_check(&self) -> Option<Intake> {
+        let is_ignored = self.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
+        if is_ignored || !matches!(self.assigned.job, Job::Merge(_)) {
+            return None;
+        }
+        self.links.here().schema_check(&self.assigned.link.as_ref()?.name, self.stream.agreed.id)
+    }
+
     /// Checks batches that follow each other without a gap.
     pub(super) async fn check_merged(&self, mut intake: Intake, batches: &[Batch]) -> Result<(), Unfinished> {
         let began = Instant::now();

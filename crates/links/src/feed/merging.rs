@@ -186,14 +186,22 @@ impl Merge<'_> {
     /// Stores the batches as far as they pass the stream's schema check.
     async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
         let feed = self.feed;
-        let is_ignored = feed.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
-        if !is_ignored
-            && let Some(intake) = feed.links.here().schema_check(self.link, feed.stream.agreed.id)
+        if let Some(intake) = feed.schema_check()
             && let Err(Unfinished { passed_to, trouble }) = Box::pin(feed.check_merged(intake, batches)).await
         {
             let offsets = self.next..passed_to;
             let passed: Result<Vec<Batch>, _> = batches.iter().filter_map(|it| it.part(&offsets).transpose()).collect();
-            self.store(&passed.map_err(unusable)?, passed_to).await?;
+            let passed = passed.map_err(unusable)?;
+            self.store(&passed, passed_to).await?;
+            if let Some(last) = passed.last() {
+                let bytes = passed.iter().map(|batch| batch.bytes().len() as u64).sum();
+                feed.gauge.lock().on_progress(
+                    passed_to,
+                    bytes,
+                    Some(last.header().latest_time()),
+                    feed.links.here().now(),
+                );
+            }
             return Err(trouble);
         }
         self.store(batches, end).await

@@ -63,7 +63,7 @@ async fn a_copy_by_a_subject_needs_the_right_of_its_publisher_only_in_a_stream_o
     teams.publish("ada", "ada-in", [&id[..], b"2"].concat()).await.json(200);
     teams.until_count("archive", 2).await;
     teams.until_count("ada-copy", 1).await;
-    assert!(teams.server.stderr().so_far().contains("a message from the stream's subject is not stored"));
+    teams.until_logged("a message from the stream's subject is not stored", "ada-copy").await;
     let page = teams.get("root", "/v1/streams/ada-copy/messages?from=earliest&values=decoded").await.json(200);
     assert_eq!(page["messages"][0]["json"], 2, "{page}");
 }

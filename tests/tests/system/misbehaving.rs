@@ -128,7 +128,10 @@ async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     let (mut user, choice) = (User::new(&site), Choice::of_environment());
     let mut faults = visit(&mut user, SIZES).await;
     assert!(faults.is_empty(), "without misbehaving clients, {}", faults.join("\n"));
-    for row in ROWS.iter().filter(|row| form.tiers.contains(&row.tier)) {
+    let mut rows = Vec::from_iter(ROWS.iter().filter(|row| form.tiers.contains(&row.tier)));
+    // The allocator keeps freed memory. So the rows with the highest bound come last, where they count for no other.
+    rows.sort_by_key(|row| row.subscribes);
+    for row in rows {
         let (doors, roles) = (chosen(&choice.doors, row.doors), chosen(&choice.roles, mode.roles()));
         if doors.is_empty() || roles.is_empty() || chosen(&choice.rows, &[row.name]).is_empty() {
             continue;

@@ -67,7 +67,10 @@ impl Serve for PeerListenerServer {
             }
         });
         let calls = TaskTracker::new();
-        let builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, None));
+        let mut builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, None));
+        // When a client leaves, its server cancels all reads that it has just begun here. By default 20 of those end
+        // the connection, which also carries the heartbeats.
+        builder.http2().max_pending_accept_reset_streams(BOUNDS.streams_max as usize);
         let served = builder.serve_connection(TokioIo::new(connection), service);
         let served = lifetime.until_stopped(served, &calls);
         let ended = tokio::select! {

@@ -80,8 +80,8 @@ pub(crate) async fn serve(
         }
     };
     // Messages for this client are refused from here on, although closing the connection takes some more time.
-    drop(session);
     client.outbox.close(Closed::Finished);
+    session.close().await;
     if end == End::Over {
         say_farewell(&mut reader, &mut writer).await;
     }

@@ -191,6 +191,16 @@ impl Session {
         self.dispatcher.flush()
     }
 
+    /// Does what dropping does, and lets other tasks run meanwhile. Ending 65,000 subscriptions in one go would hold
+    /// up the cluster's heartbeats.
+    pub(crate) async fn close(mut self) {
+        let _ = self.flush();
+        for subscription in self.subscriptions.end_all() {
+            self.shared.unsubscribe(&subscription);
+            tokio::task::consume_budget().await;
+        }
+    }
+
     /// Handles the end of a period in which the client should have sent something. Returns `false` when nothing
     /// more is to be read from it.
     pub(crate) fn on_tick(&mut self) -> bool {

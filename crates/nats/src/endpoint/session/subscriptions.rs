@@ -70,10 +70,10 @@ impl Subscriptions {
         chosen.map(|(sid, _)| sid.clone()).collect()
     }
 
-    /// Ends and returns all subscriptions.
+    /// Ends and returns all subscriptions. Those that the caller does not take stay for its next call.
     pub(super) fn end_all(&mut self) -> impl Iterator<Item = Arc<Subscription>> {
         self.bytes = 0;
-        std::mem::take(&mut self.by_sid).into_values().map(|(subscription, _)| subscription)
+        self.by_sid.extract_if(|_, _| true).map(|(_, (subscription, _))| subscription)
     }
 
     fn give_back(&mut self, over: &Subscription) {

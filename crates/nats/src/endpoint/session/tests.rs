@@ -386,3 +386,18 @@ fn a_client_cannot_become_another_user_on_the_same_connection() {
     let bob = "CONNECT {\"verbose\":false,\"user\":\"bob\",\"pass\":\"two\"}\r\n";
     client.check_last(bob, "-ERR 'Authorization Violation'\r\n");
 }
+
+#[tokio::test]
+async fn closing_gives_way_to_other_tasks_and_leaves_no_subscription_if_it_is_cut_short() {
+    let mut endpoint = Endpoint::new(Authorization::Open);
+    Arc::get_mut(&mut endpoint.config).unwrap().limits.subscriptions_max = 1000;
+    let mut subscriber = endpoint.client();
+    for sid in 0..1000 {
+        subscriber.says(&format!("SUB a {sid}\r\n"));
+    }
+    let mut closing = Box::pin(subscriber.session.close());
+    assert!(closing.as_mut().now_or_never().is_none());
+    assert!(endpoint.shared.router.has_listener("a"));
+    drop(closing);
+    assert!(!endpoint.shared.router.has_listener("a"));
+}

@@ -10,7 +10,6 @@ use liftbridge_types::{LeaderEpoch, Subject};
 use crate::broker::Broker;
 use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
 use crate::publish::parking::Parking;
-use crate::publish::publish_one::Sender;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::schemas::{Intake, Unready};
@@ -87,8 +86,7 @@ impl Bursts {
             None => Some((publish, reply())),
         };
         let Some((publish, reply)) = unparked else { return };
-        let intake =
-            burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, Sender::Client(owner)));
+        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, owner));
         let checked = Intake::check_now(intake.as_mut(), &publish);
         burst.messages.belongs_to(owner);
         let cost = match checked {

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::publish::burst::Burst;
-use crate::publish::publish_one::Sender;
 use crate::streams::LocalPartition;
 
 /// The most bytes that wait, and how long they wait for the registry.
@@ -98,7 +97,7 @@ impl Parking {
         earlier.hand_over(&broker, &self.partition, self.under).await;
         while let Some(messages) = self.take() {
             // These came before the registry is asked, so one answer holds for all of them.
-            let mut intake = broker.publishing().intake_of(&self.partition, Sender::Client(self.owner.as_ref()));
+            let mut intake = broker.publishing().intake_of(&self.partition, self.owner.as_ref());
             let deadline = Instant::now() + PATIENCE;
             intake.iter_mut().for_each(|intake| intake.tell_stalls_to(&self.is_stalled));
             let (mut burst, mut cost) = (Burst::default(), 0);

@@ -202,8 +202,9 @@ impl PublishCalls<'_> {
         message: SubjectMessage<'_>,
         replies: Vec<PublishReply>,
     ) {
+        let (Sender::Client(client) | Sender::CopyFor(client)) = sender;
         let owner = match sender {
-            Sender::Client(owner) => owner,
+            Sender::Client(_) => client,
             // The publisher's next messages may hold all its share of admission while they wait for this copy.
             Sender::CopyFor(_) => None,
         };
@@ -211,7 +212,7 @@ impl PublishCalls<'_> {
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = match Intake::check(self.intake_of(partition, sender).as_mut(), request, None).await {
+            let mut burst = match Intake::check(self.intake_of(partition, client).as_mut(), request, None).await {
                 Ok(checked) => Burst::of(owner, checked, reply),
                 Err(refusal) => {
                     reply.answer(Err(refusal));
@@ -229,13 +230,8 @@ impl PublishCalls<'_> {
     }
 
     /// The checks for messages that reach a partition by its subject.
-    pub(super) fn intake_of(self, partition: &LocalPartition, sender: Sender<'_>) -> Option<Intake> {
-        let stream = self.node.replicas.streams.get(partition.route().stream.as_str())?;
-        let intake = match sender {
-            Sender::Client(client) => Intake::of(self.broker, &stream, client),
-            Sender::CopyFor(publisher) => Intake::of_copy(self.broker, &stream, publisher),
-        };
-        intake.map(Intake::logging_refusals)
+    pub(super) fn intake_of(self, partition: &LocalPartition, client: Option<&Owner>) -> Option<Intake> {
+        Intake::by_subject(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?, client)
     }
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether

@@ -14,7 +14,7 @@ use liftbridge_types::Message;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
-use super::rights;
+use super::rights::{self, Usable};
 use super::walk::{Budget, Walk};
 use crate::broker::{Broker, SchemaCalls};
 use crate::requests::StreamOutline;
@@ -116,16 +116,12 @@ impl Intake {
         Some(Self { denial: rights::denial(broker, rules, client), ..Self::with(rules, lookups, Judge::hurried) })
     }
 
-    /// The same for the copy of a message that `publisher` has sent to another stream.
-    pub(crate) fn of_copy(broker: &Broker, stream: &LocalStream, publisher: Option<&Owner>) -> Option<Self> {
-        let rules = stream.schemas.as_ref()?;
-        let client = publisher.map(|publisher| rights::client_of_copy(broker, rules, publisher));
-        Self::of(broker, stream, client.as_ref())
-    }
-
-    /// For messages that came by a subject. Often nobody hears their refusals.
-    pub(crate) fn logging_refusals(self) -> Self {
-        Self { logs_refusals: true, ..self }
+    /// The same for messages that came by a NATS subject. The log names refusals, which a publisher may not hear.
+    pub(crate) fn by_subject(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
+        let mut intake = Self::of(broker, stream, client)?;
+        intake.lookups.usable = rights::usable_by_subject(broker, &intake.rules, client);
+        intake.logs_refusals = true;
+        Some(intake)
     }
 
     fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
@@ -358,8 +354,19 @@ impl Intake {
                 self.is_costly = true;
                 walk.stopped_at = Some(index);
             }
+            Err(Stop::Misfit(_)) if self.lookups.usable == Usable::All && !self.rules.only_counts => {
+                self.note_stop(walk, index, self.refusal_for_publisher(content));
+            }
             Err(stop) => self.note_stop(walk, index, stop),
         }
+    }
+
+    /// Judges a message that does not fit again, so that its refusal tells nothing of a hidden schema.
+    #[cold]
+    fn refusal_for_publisher(&self, content: Content<'_>) -> Stop {
+        let mut limited = Self::with(&self.rules, self.lookups.clone(), Judge::new);
+        limited.lookups.usable = Usable::Readable;
+        limited.judge(content).err().unwrap_or_else(|| Stop::Misfit("the message does not fit its schema".to_owned()))
     }
 
     #[inline]

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::asking::{ASK_INTERVAL, Question};
+use super::rights::Usable;
 use crate::broker::Broker;
 
 /// How long a request waits for the registry.
@@ -28,6 +29,7 @@ pub(super) struct Lookups {
     pub(super) broker: Broker,
     /// The client of the request. `None` for the server's own.
     pub(super) owner: Option<Owner>,
+    pub(super) usable: Usable,
     own: BTreeMap<SchemaName, Result<Answer, RegistryError>>,
     /// Whether an answer of the last second counts as fresh.
     pub(super) trusts_recent: bool,
@@ -36,7 +38,14 @@ pub(super) struct Lookups {
 
 impl Lookups {
     pub(super) fn new(broker: &Broker, owner: Option<&Owner>, trusts_recent: bool) -> Self {
-        Self { broker: broker.clone(), owner: owner.cloned(), own: BTreeMap::new(), trusts_recent, is_stalled: None }
+        Self {
+            broker: broker.clone(),
+            owner: owner.cloned(),
+            usable: Usable::Readable,
+            own: BTreeMap::new(),
+            trusts_recent,
+            is_stalled: None,
+        }
     }
 
     /// Why there is no answer, if the registry was asked.
@@ -156,8 +165,8 @@ impl Find for ForPublisher<'_> {
         let Self { lookups, rule } = self;
         // A subject with `@` is chosen by the publisher, who would learn its schemas from refusals and from stored
         // defaults. `Intake::of` asks for the right to a fixed one.
-        let chooses_subject = rule.is_some_and(PartRule::names_record);
-        let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| chooses_subject) else {
+        let needs_right = rule.is_some_and(PartRule::names_record) && lookups.usable == Usable::Readable;
+        let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| needs_right) else {
             return lookups.find(name);
         };
         let gate = lookups.broker.node.access.follower();

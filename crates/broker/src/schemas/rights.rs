@@ -7,8 +7,8 @@ use crate::streams::SchemaRules;
 
 /// Why all checks of this client fail, if they do.
 ///
-/// Whoever may choose the subject of a stream needs the right to read it at each publish. Otherwise the setting would
-/// outlast that right. Other publishers only follow what the stream's managers have chosen for them.
+/// A client that may choose the subject of a stream needs the right to read it at each publish. Otherwise the setting
+/// would outlast that right. Other publishers only follow what the stream's managers have chosen for them.
 #[inline]
 pub(super) fn denial(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> Option<String> {
     let client = client?.identity()?;
@@ -24,20 +24,24 @@ pub(super) fn denial(broker: &Broker, rules: &SchemaRules, client: Option<&Owner
     })
 }
 
-/// For whom a stream checks the copy of a message that was published to another stream.
-///
-/// The publisher does not hear of a refused copy, so another team's stream must not depend on its rights. But with a
-/// stream of its own, it could test guesses against a hidden schema.
-pub(super) fn client_of_copy(broker: &Broker, rules: &SchemaRules, publisher: &Owner) -> Owner {
-    match publisher.identity() {
-        Some(client) if !manages(broker, rules, client) => without_identity(publisher),
-        _ => publisher.clone(),
-    }
+/// The schemas that a message may name, if its stream has `@` in its subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usable {
+    /// Those that its publisher may read.
+    Readable,
+    All,
 }
 
-/// It keeps the publisher's turns in the compute pool. The text of an owner has no identity.
-fn without_identity(publisher: &Owner) -> Owner {
-    Owner::parse(publisher.as_str()).unwrap_or_else(|| publisher.clone())
+/// The schemas for a message that reaches a stream by a NATS subject.
+///
+/// Its publisher may never hear of a refusal, so another team's stream must not depend on the publisher's rights. But
+/// with a stream of its own, it could test guesses against any hidden schema.
+pub(super) fn usable_by_subject(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> Usable {
+    let names_record = [&rules.value, &rules.key].into_iter().flatten().any(|rule| rule.names_record());
+    match client.and_then(Owner::identity) {
+        Some(client) if names_record && !manages(broker, rules, client) => Usable::All,
+        _ => Usable::Readable,
+    }
 }
 
 fn manages(broker: &Broker, rules: &SchemaRules, client: &Identity) -> bool {

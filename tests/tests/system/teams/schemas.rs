@@ -1,7 +1,7 @@
 //! A schema check shows no schema to a publisher who has chosen it without the right to read it.
 
-use liftbridge_proto::v1;
 use liftbridge_proto::v1::producers_client::ProducersClient;
+use liftbridge_proto::{api, v1};
 use tonic::Code;
 
 use super::*;
@@ -92,4 +92,25 @@ async fn a_fixed_subject_ends_with_the_right_of_whoever_may_choose_it() {
     row("bob").await.json(200);
     let explained = teams.admin("root", "acl explain bob FetchMetadata accounts").await.stdout;
     assert!(explained.contains("may publish to `ada-in`, whose schema check shows"), "{explained}");
+}
+
+#[tokio::test]
+async fn by_a_subject_another_teams_stream_takes_a_hidden_schema_and_its_refusal_does_not_show_it() {
+    let teams = Teams::start().await;
+    let id = teams.register("Deal", "JSON", json!({ "title": "Deal", "enum": ["hidden"] })).await;
+    teams.run("root", "streams create archive --schema-check full --schema-subject @").await;
+    teams.root.add(&["allow ada PublishToSubject subject:archive"]).await;
+    let ada = Client::of(&teams.server, "ada").await;
+    let publish = async |value: &[u8]| {
+        let value = [&id, value].concat().into();
+        let message = api::PublishToSubjectRequest { subject: "archive".into(), value, ..Default::default() };
+        let mut request = tonic::Request::new(message);
+        request.set_timeout(std::time::Duration::from_mins(1));
+        format!("{:?}", api::api_client::ApiClient::new(ada.connection()).publish_to_subject(request).await)
+    };
+    let refusal = publish(b"1").await;
+    assert!(!refusal.contains("hidden") && !refusal.contains("Deal"), "{refusal}");
+    teams.until_logged("a message from the stream's subject is not stored", "does not have schema 1").await;
+    publish(br#""hidden""#).await;
+    teams.until_count("archive", 1).await;
 }

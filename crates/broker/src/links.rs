@@ -251,8 +251,11 @@ impl Node {
         if degraded.is_empty() {
             return None;
         }
-        let prefix = if service.degrades_cluster() { "" } else { WARNING_PREFIX };
-        let states = BTreeSet::from_iter(degraded.iter().map(|it| match it.link.as_str() {
+        let faulty = service.faulty_streams();
+        let (faults, warnings): (Vec<_>, Vec<_>) = degraded.iter().partition(|it| faulty.contains(&it.stream));
+        let prefix = if faults.is_empty() { WARNING_PREFIX } else { "" };
+        let named = if faults.is_empty() { warnings } else { faults };
+        let states = BTreeSet::from_iter(named.iter().map(|it| match it.link.as_str() {
             "" => "a stream has no link to its source".to_owned(),
             link => format!("`{link}` is {}", it.state),
         }));

@@ -223,12 +223,12 @@ impl LinkService for Links {
         answering.boxed()
     }
 
-    fn degrades_cluster(&self) -> bool {
+    fn faulty_streams(&self) -> BTreeSet<String> {
         // A user may have made up the cluster to which it has demoted its stream.
         let is_unconfirmed = |stream: Stream| {
             (stream.stored.was_source || stream.stored.rival.is_some()) && self.check_compared(&stream).is_err()
         };
-        self.table_here().faulty.iter().any(|name| !self.stream(name).is_some_and(is_unconfirmed))
+        self.table_here().faulty.into_iter().filter(|name| !self.stream(name).is_some_and(is_unconfirmed)).collect()
     }
 
     fn has_to_skip_schema_ids(&self) -> bool {

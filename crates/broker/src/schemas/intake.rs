@@ -354,8 +354,9 @@ impl Intake {
                 self.is_costly = true;
                 walk.stopped_at = Some(index);
             }
-            Err(Stop::Misfit(_)) if self.lookups.usable == Usable::All && !self.rules.only_counts => {
-                self.note_stop(walk, index, self.refusal_for_publisher(content));
+            Err(Stop::Misfit(reason)) if self.lookups.usable == Usable::All && !self.rules.only_counts => {
+                self.log_refusal(reason);
+                self.note_stop(walk, index, Stop::Misfit(self.refusal_for_publisher(content)));
             }
             Err(stop) => self.note_stop(walk, index, stop),
         }
@@ -363,10 +364,15 @@ impl Intake {
 
     /// Judges a message that does not fit again, so that its refusal tells nothing of a hidden schema.
     #[cold]
-    fn refusal_for_publisher(&self, content: Content<'_>) -> Stop {
+    fn refusal_for_publisher(&self, content: Content<'_>) -> String {
         let mut limited = Self::with(&self.rules, self.lookups.clone(), Judge::new);
         limited.lookups.usable = Usable::Readable;
-        limited.judge(content).err().unwrap_or_else(|| Stop::Misfit("the message does not fit its schema".to_owned()))
+        match limited.judge(content) {
+            Err(Stop::Misfit(reason)) => reason,
+            // The verdict is known. If the registry were asked again, its outage could let the message in.
+            Err(Stop::Needs(name)) => format!("the registry does not have {name}"),
+            Ok(_) => "the message does not fit its schema".to_owned(),
+        }
     }
 
     #[inline]
@@ -429,8 +435,14 @@ impl Intake {
         if let Some(reason) = walk.counted.take().filter(|_| self.may_log()) {
             tracing::warn!(%stream, "a message is stored although it does not fit: {reason}");
         }
-        if let Some(first) = walk.refused.first().filter(|_| self.logs_refusals && self.may_log()) {
-            tracing::warn!(%stream, "a message from the stream's subject is not stored: {}", first.refusal);
+        if let Some(first) = walk.refused.first().filter(|_| self.logs_refusals) {
+            self.log_refusal(&first.refusal);
+        }
+    }
+
+    fn log_refusal(&self, reason: impl std::fmt::Display) {
+        if self.may_log() {
+            tracing::warn!(stream = %self.rules.stream, "a message from the stream's subject is not stored: {reason}");
         }
     }
 

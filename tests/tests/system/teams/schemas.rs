@@ -110,7 +110,7 @@ async fn by_a_subject_another_teams_stream_takes_a_hidden_schema_and_its_refusal
     };
     let refusal = publish(b"1").await;
     assert!(!refusal.contains("hidden") && !refusal.contains("Deal"), "{refusal}");
-    teams.until_logged("a message from the stream's subject is not stored", "does not have schema 1").await;
+    teams.until_logged("a message from the stream's subject is not stored", "Deal version 1").await;
     publish(br#""hidden""#).await;
     teams.until_count("archive", 1).await;
 }

@@ -1,8 +1,11 @@
 //! Measures how fast one client publishes, reads and keeps positions at each door. The reference is another build of
 //! the server.
 //!
-//! Both servers run all the time, with the default settings. They take turns in many short rounds, and each begins
+//! Both servers run side by side, with the default settings. They take turns in many short rounds, and each begins
 //! every other round. Publishers wait for the leader only, so that the disk decides as little as possible.
+//!
+//! Two processes of one build can differ for as long as they run. So the rounds are spread over several pairs of
+//! servers.
 
 mod consuming;
 
@@ -31,8 +34,8 @@ use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
 const BOUND: Bound = Bound::AtLeast(0.97);
-/// A round here is short, so there are this many for each round of other measurements.
-const ROUNDS_FACTOR: usize = 7;
+/// A round here is short. For each round of other measurements, a new pair of servers runs this many.
+const ROUNDS_OF_A_PAIR: usize = 8;
 /// The unary calls that wait for their acks at the same time.
 const UNARY_CALLS: u64 = 32;
 /// The messages of a body of lines, and of a Kafka batch of 16 KiB.
@@ -77,27 +80,37 @@ const WAYS: [(Way, &str, f64); 17] = [
     (Way::Consuming(Consuming::KafkaCommits), "Kafka, 32 groups that commit", 0.015),
 ];
 
-/// Measures the server beside this program against the server at `other`.
+/// Measures the server beside this program against the server at `other`, in the ways whose names contain `filter`.
 ///
 /// # Errors
 /// If a server does not start, or refuses a request.
-pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure> {
+pub fn measure(scale: &Scale, other: Option<&Path>, filter: &str) -> Result<Vec<Row>, Failure> {
     let Some(other) = other else { return Ok(vec![Row::left_out("builds", "`--other-server` names no program")]) };
-    let (runtime, ours) = (Runtime::new()?, directory::binaries()?.join("liftbridged"));
-    let builds = [runtime.block_on(Build::start(&ours))?, runtime.block_on(Build::start(other))?];
-    let mut rows = Vec::new();
-    for (way, name, share) in WAYS {
-        #[expect(clippy::cast_possible_truncation, reason = "a count of messages")]
-        let messages = (to_f64(scale.grpc_messages) * share) as u64;
-        let mut rounds = [Vec::new(), Vec::new()];
-        // The first round warms up, and does not count.
-        for number in 0..=scale.rounds.max(1) * ROUNDS_FACTOR {
-            for side in [number % 2, 1 - number % 2] {
-                let round = runtime.block_on(builds[side].round(way, messages))?;
-                rounds[side].extend((number > 0).then_some(round));
+    let runtime = Runtime::new()?;
+    let ours = directory::binaries()?.join("liftbridged");
+    let ways: Vec<_> = WAYS.into_iter().filter(|(_, name, _)| name.contains(filter)).collect();
+    if ways.is_empty() {
+        return Err(format!("no row of the group `builds` has `{filter}` in its name").into());
+    }
+    let mut rounds_of_ways: Vec<_> = ways.iter().map(|_| [Vec::new(), Vec::new()]).collect();
+    for _ in 0..scale.rounds.max(1) {
+        let builds = [runtime.block_on(Build::start(&ours))?, runtime.block_on(Build::start(other))?];
+        for (&(way, _, share), rounds) in ways.iter().zip(&mut rounds_of_ways) {
+            #[expect(clippy::cast_possible_truncation, reason = "a count of messages")]
+            let messages = (to_f64(scale.grpc_messages) * share) as u64;
+            // The first round warms up, and does not count.
+            for number in 0..=ROUNDS_OF_A_PAIR {
+                for side in [number % 2, 1 - number % 2] {
+                    let round = runtime.block_on(builds[side].round(way, messages))?;
+                    rounds[side].extend((number > 0).then_some(round));
+                }
             }
         }
-        let (rate, busy) = (Paired::of(&rounds, |it| it.rate), Paired::of(&rounds, |it| it.busy_micros));
+    }
+    let mut rows = Vec::new();
+    for ((_, name, _), rounds) in ways.into_iter().zip(rounds_of_ways) {
+        let rate = Paired::of(&rounds, |it| it.rate);
+        let busy = Paired::of(&rounds, |it| it.busy_micros);
         let name = format!("builds: {name}");
         rows.push(Row::new(&name, rate.ours, Unit::MessagesPerSecond).beside(rate.other).bound(BOUND));
         rows.push(

@@ -71,6 +71,9 @@ struct Arguments {
     /// Another `liftbridged`, for the group `builds`.
     #[arg(long, value_name = "PATH")]
     other_server: Option<PathBuf>,
+    /// Measures only those rows of the group `builds` that have this text in their names.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    only: String,
 }
 
 #[derive(Subcommand)]
@@ -131,7 +134,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Cluster => measure_cluster(&scale)?,
                 Group::Links => measure_links(&scale)?,
                 Group::Misbehaving => measure_misbehaving(&scale)?,
-                Group::Builds => measure_builds(&scale, arguments.other_server.as_deref())?,
+                Group::Builds => measure_builds(&scale, arguments.other_server.as_deref(), &arguments.only)?,
             });
         }
     }

@@ -34,6 +34,7 @@ mod transactions;
 
 use std::collections::HashSet;
 use std::hash::Hash;
+use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -116,11 +117,13 @@ pub(crate) async fn answer(session: &mut Session, frame: Bytes, claim: &mut Clai
             None => std::future::pending().await,
         }
     };
+    // The future has several kilobytes, and `select!` would copy it for each request.
+    let answering = pin!(answer_frame(session, frame, claim));
     // The login comes first, so that a response has nothing from after its end.
     tokio::select! {
         biased;
         refusal = logged_out => Err(Closing::new("login", refusal)),
-        reply = answer_frame(session, frame, claim) => reply,
+        reply = answering => reply,
     }
 }
 

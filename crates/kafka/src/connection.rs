@@ -77,7 +77,15 @@ async fn read_requests(
                 std::future::pending::<()>().await;
             }
         };
-        let reply = tokio::select! { biased; reply = calls::answer(session, frame, &mut claim) => reply?, () = gone => return Ok(()) };
+        let reply = {
+            // Pinned first, so that `select!` does not copy the large future.
+            let answering = pin!(calls::answer(session, frame, &mut claim));
+            tokio::select! {
+                biased;
+                reply = answering => reply?,
+                () = gone => return Ok(()),
+            }
+        };
         // A client that does not read must not pile up large responses.
         let is_large = reply.bytes() > SMALL_RESPONSE_BYTES;
         // Batches count in the memory for reads.

@@ -1,5 +1,6 @@
 //! `Produce`: checks batches, hands them to their partitions, and answers when they are stored.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -114,7 +115,7 @@ async fn hand_over(
     effort: &mut Effort,
 ) -> Result<Handed, Failure> {
     let intake = Intake { publisher: &publisher, now: kafka_time(client.broker().kafka().now()), terms };
-    let Checked { batches, bytes } = until(effort.end, intake.check(client, records, effort)).await?;
+    let Checked { batches, bytes } = until(effort.end, pin!(intake.check(client, records, effort))).await?;
     effort.wait_for_quota(client, topic.as_str(), bytes).await?;
     let mut handed = Handed {
         outcomes: Vec::new(),
@@ -124,7 +125,7 @@ async fn hand_over(
     };
     for batch in batches {
         let stamp = stamp_of(client, place, batch.get().encoded(), terms, &mut handed)?;
-        let publishing = async { Ok(publisher.publish(batch, stamp).await?) };
+        let publishing = pin!(async { Ok(publisher.publish(batch, stamp).await?) });
         handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
     Ok(handed)

@@ -118,7 +118,7 @@ impl Effort {
     }
 }
 
-/// Fails when a request's time is over.
+/// Fails when a request's time is over. Pin a large future first, or each request copies it twice.
 pub(super) async fn until<T>(end: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     timeout_at(end, work).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()))
 }

@@ -1,5 +1,5 @@
-//! Measures how fast one client publishes, reads and keeps positions at each door. The reference is another build of
-//! the server.
+//! Measures how fast one client publishes, reads and keeps positions at each listener. The reference is another build
+//! of the server.
 //!
 //! Both servers run side by side, with the default settings. They take turns in many short rounds, and each begins
 //! every other round. Publishers wait for the leader only, so that the disk decides as little as possible.
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use liftbridge_client::{AckPolicy, Client, Outgoing, Record};
 use liftbridge_proto::api;
-use liftbridge_tests::misbehaving::{Door, Doors, HttpLink, KafkaLink, with_all_doors};
+use liftbridge_tests::misbehaving::{HttpLink, KafkaLink, Listeners, Protocol, with_all_listeners};
 use liftbridge_tests::server::{Options, Server, command_of};
 use liftbridge_types::SchemaType;
 use tempfile::TempDir;
@@ -121,8 +121,8 @@ pub fn measure(scale: &Scale, other: Option<&Path>, filter: &str) -> Result<Vec<
 }
 
 /// Starts this server with its data in `directory`.
-pub(crate) async fn start_with_all_doors(program: &Path, directory: &TempDir) -> Result<Server, Failure> {
-    let mut command = command_of(program, &directory.path().join("data"), &with_all_doors(Options::default()));
+pub(crate) async fn start_with_all_listeners(program: &Path, directory: &TempDir) -> Result<Server, Failure> {
+    let mut command = command_of(program, &directory.path().join("data"), &with_all_listeners(Options::default()));
     Ok(Server::spawn(&mut command).await.map_err(|refusal| refusal.stderr)?)
 }
 
@@ -161,7 +161,7 @@ impl Paired {
 impl Build {
     async fn start(program: &Path) -> Result<Self, Failure> {
         let directory = directory::scratch()?;
-        let server = start_with_all_doors(program, &directory).await?;
+        let server = start_with_all_listeners(program, &directory).await?;
         let connection = Connection::open(server.grpc, 0).await?;
         connection.create_streams(1).await?;
         let builder = Client::builder([server.grpc.to_string()]);
@@ -205,7 +205,7 @@ impl Build {
 
     /// Sends or gets about this many messages or positions, and returns their number.
     async fn run(&self, way: Way, messages: u64) -> Result<u64, Failure> {
-        let doors = Doors::of(&self.server, None);
+        let listeners = Listeners::of(&self.server, None);
         match way {
             Way::Pipelined => tokio::spawn(publish(self.connection.clone(), WRITTEN, messages)).await??,
             Way::Unary => return unary(&self.connection, messages.div_ceil(UNARY_CALLS)).await,
@@ -217,10 +217,10 @@ impl Build {
                 let CheckedStream { name, value } = self.checked(schema_type);
                 batches(&self.client, name, value, messages).await?;
             }
-            Way::HttpSingle => return by_http(&doors, 1, messages).await,
-            Way::HttpLines => return by_http(&doors, BODY_LINES, messages.div_ceil(BODY_LINES)).await,
-            Way::Kafka => return by_kafka(&doors, messages.div_ceil(BATCH_RECORDS.into())).await,
-            Way::Consuming(way) => return self.consume(way, &doors, messages).await,
+            Way::HttpSingle => return by_http(&listeners, 1, messages).await,
+            Way::HttpLines => return by_http(&listeners, BODY_LINES, messages.div_ceil(BODY_LINES)).await,
+            Way::Kafka => return by_kafka(&listeners, messages.div_ceil(BATCH_RECORDS.into())).await,
+            Way::Consuming(way) => return self.consume(way, &listeners, messages).await,
             Way::Nats => {
                 let mut publisher = Publisher::connect(self.server.nats.ok_or("NATS is on")?, WRITTEN)?;
                 tokio::task::spawn_blocking(move || publisher.publish(messages)).await??;
@@ -268,18 +268,19 @@ async fn batches(client: &Client, stream: &str, value: &[u8], messages: u64) -> 
     Ok(())
 }
 
-async fn by_http(doors: &Doors, lines: u64, requests: u64) -> Result<u64, Failure> {
+async fn by_http(listeners: &Listeners, lines: u64, requests: u64) -> Result<u64, Failure> {
     let body = Bytes::from(format!("{}\n", "x".repeat(VALUE.len())).repeat(usize::try_from(lines)?));
     let path = format!("/v1/streams/{WRITTEN}/publish/raw?lines=true&ack=leader");
-    let mut link = HttpLink::open(doors, Door::Http1, None).await?;
+    let mut link = HttpLink::open(listeners, Protocol::Http1, None).await?;
     for _ in 0..requests {
         link.post(&path, body.clone()).await?;
     }
     Ok(lines * requests)
 }
 
-async fn by_kafka(doors: &Doors, requests: u64) -> Result<u64, Failure> {
-    let (mut link, frame) = (KafkaLink::open(doors, None).await?, KafkaLink::batch(WRITTEN, &VALUE, BATCH_RECORDS, 1));
+async fn by_kafka(listeners: &Listeners, requests: u64) -> Result<u64, Failure> {
+    let (mut link, frame) =
+        (KafkaLink::open(listeners, None).await?, KafkaLink::batch(WRITTEN, &VALUE, BATCH_RECORDS, 1));
     for number in 0..requests + KAFKA_REQUESTS {
         if number >= KAFKA_REQUESTS {
             link.stored().await?;

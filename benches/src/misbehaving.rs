@@ -1,7 +1,7 @@
 //! Measures how long a well-behaved user waits beside each row of misbehaving clients. The reference is the same user
 //! on the same server, just before the row begins.
 //!
-//! The user publishes a small message and reads it back, at all doors at once and without a pause. The misbehaving
+//! The user publishes a small message and reads it back, at all listeners at once and without a pause. The misbehaving
 //! clients share the machine's processors with the server and the user.
 
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use liftbridge_tests::misbehaving::{self, Crowd, LARGER_BYTES, Mode, ROWS, SMALL_BYTES, Site, User};
 use tokio::runtime::Builder;
 
-use crate::builds::start_with_all_doors;
+use crate::builds::start_with_all_listeners;
 use crate::figures::to_f64;
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
@@ -31,14 +31,14 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 
 async fn measure_mode(mode: Mode, time: Duration) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
-    let server = start_with_all_doors(&directory::binaries()?.join("liftbridged"), &directory).await?;
+    let server = start_with_all_listeners(&directory::binaries()?.join("liftbridged"), &directory).await?;
     let site = Site::prepare(&[&server], None, mode, misbehaving::Scale::full()).await?;
     let (mut user, mut rows, mut failures) = (User::new(&site), Vec::new(), Vec::new());
     waits(&mut user, time / 8, &mut failures).await;
     for (role, row) in mode.roles().iter().flat_map(|role| ROWS.iter().map(move |row| (*role, row))) {
         let name = format!("misbehaving: {role:?}, {}", row.name);
         let (quiet, before) = (waits(&mut user, time / 2, &mut failures).await, failures.len());
-        let crowd = Crowd::start(&site, row, row.doors, &[role]);
+        let crowd = Crowd::start(&site, row, row.protocols, &[role]);
         let beside = waits(&mut user, time, &mut failures).await;
         failures.extend(user.visit(LARGER_BYTES).await.into_iter().filter_map(Result::err));
         drop(crowd);

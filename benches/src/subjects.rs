@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Publish, PublishReply, Publisher, Shutdown};
-use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
 use liftbridge_nats::{AttachedServers, Intake as _, Network, Published, Sender, SubjectIntake};
 use liftbridge_types::{AckPolicy, Message};
 use tokio::runtime::Runtime;
@@ -51,7 +51,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 async fn by_subject(broker: Broker, time: Duration) -> Result<f64, Failure> {
     let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(NullNetwork), "bench", None));
     let mut intake = SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), attached_servers, Arc::default());
-    let arrival = Arrival { door: Door::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
+    let arrival = Arrival { protocol: Protocol::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
     let caller = Gate::in_front_of(&broker).visit(arrival).caller(None, None).await?;
     let mut sender = Sender::new(&caller, Arc::default());
     let (start, mut count) = (Instant::now(), 0);

@@ -1,4 +1,4 @@
-"""Switches the features of a stream in random order, and compares what every door reads with a model.
+"""Switches the features of a stream in random order, and compares what every listener reads with a model.
 
 `FEATURES_SEEDS=7,8` runs these seeds in their long form, to repeat a failure of `--full`.
 """
@@ -96,25 +96,25 @@ def offsets_by_time(server, stream):
         return [(found[it.partition], reader.get_watermark_offsets(it, DEADLINE)[0]) for it in partitions]
 
 
-DOORS = [by_grpc_batches, by_grpc_backwards, by_http, by_queue, by_kafka]
+LISTENERS = [by_grpc_batches, by_grpc_backwards, by_http, by_queue, by_kafka]
 HTTP = httpx.Client(timeout=DEADLINE, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 def check(server, stream):
     reads = []
-    for door in DOORS:
+    for listener in LISTENERS:
         began = time.time()
-        reads.append((door, began, door(server, stream), time.time()))
+        reads.append((listener, began, listener(server, stream), time.time()))
     found, starts = zip(*offsets_by_time(server, stream))
     stream.allow_retention(time.time())
-    for door, began, partitions, ended in reads:
+    for listener, began, partitions, ended in reads:
         for number, start in enumerate(starts):
-            seen, where = partitions.get(number, []), f"{door.__name__}, partition {number} of `{stream.name}`"
+            seen, where = partitions.get(number, []), f"{listener.__name__}, partition {number} of `{stream.name}`"
             faults = list(stream.faults(number, seen, began, ended, start))
             assert not faults, f"{where}: {faults[:5]}"
             # Each fetch stands alone. Compaction can remove a value and end its expired tombstone between two of them.
-            if door in (by_kafka, by_queue) and stream.returned_keys(number, seen):
-                seen = door(server, stream).get(number, [])
+            if listener in (by_kafka, by_queue) and stream.returned_keys(number, seen):
+                seen = listener(server, stream).get(number, [])
             assert not stream.returned_keys(number, seen), f"{where}: a deleted key is back"
     for number, start in enumerate(starts):
         right = list(stream.first_offsets_from(number, SOUGHT, start))
@@ -294,13 +294,13 @@ def world(start_server, tmp_path):
     return World(start_server, tmp_path)
 
 
-def test_every_door_reads_what_the_model_has(world):
+def test_every_listener_reads_what_the_model_has(world):
     run_seed(world, seed=1, round_count=1)
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("seed", os.environ.get("FEATURES_SEEDS", ",".join(["fresh"] * 20)).split(","))
-def test_every_door_reads_what_the_model_has_with_fresh_seeds(world, seed):
+def test_every_listener_reads_what_the_model_has_with_fresh_seeds(world, seed):
     run_seed(world, random.randrange(10**9) if seed == "fresh" else int(seed), round_count=3)
 
 

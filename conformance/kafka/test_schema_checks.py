@@ -8,7 +8,7 @@ import httpx
 import nats
 import pytest
 from clients import Admin, code_of, produce, values
-from doors import DOORS, GOOD, WITH_NATS, WRONG, assert_checked, by_curl, by_java, by_nats, nats_url
+from listeners import GOOD, LISTENERS, WITH_NATS, WRONG, assert_checked, by_curl, by_java, by_nats, nats_url
 from nats.errors import NoRespondersError
 from registries import ORDER, TYPES, WHOLE_ORDER, Registry, body, create_checked, curl, decoded, framed, record
 from server import PLAIN_HTTP, run, wait_until
@@ -20,10 +20,10 @@ def registry(cleanup, server):
 
 
 @pytest.mark.parametrize("kind", ["AVRO", *(pytest.param(it, marks=pytest.mark.full) for it in ["PROTOBUF", "JSON"])])
-def test_each_door_refuses_a_wrong_message_and_stores_the_next(cleanup, start_server, kind):
+def test_each_listener_refuses_a_wrong_message_and_stores_the_next(cleanup, start_server, kind):
     server = start_server(WITH_NATS)
     create_checked(server)
-    assert_checked(server, DOORS, kind, Registry(cleanup, server.url).register_order(kind))
+    assert_checked(server, LISTENERS, kind, Registry(cleanup, server.url).register_order(kind))
 
 
 @pytest.mark.full

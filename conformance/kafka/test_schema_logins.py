@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from certificates import write_certificates
 from clients import produce, values
-from doors import GOOD, WRONG, by_curl
+from listeners import GOOD, WRONG, by_curl
 from registries import WHOLE_ORDER, Registry, create_checked, curl, framed
 from server import wait_until
 

@@ -8,8 +8,8 @@ import pytest
 from brokers import QUICK, background
 from clients import config, produce, read, values
 from confluent_kafka import Producer
-from doors import DOORS, GOOD, WITH_NATS, assert_checked, by_curl
 from libraries import installed
+from listeners import GOOD, LISTENERS, WITH_NATS, assert_checked, by_curl
 from parts import free_port
 from registries import (
     ORDER,
@@ -71,16 +71,16 @@ OTHERS = [pytest.param(name, kind, marks=pytest.mark.full) for name in ["apicuri
 
 
 @pytest.mark.parametrize(("name", "kind"), [("liftbridge", "PROTOBUF"), *OTHERS])
-def test_each_door_checks_by_the_outside_registry(request, cleanup, start_server, name, kind):
+def test_each_listener_checks_by_the_outside_registry(request, cleanup, start_server, name, kind):
     url, _ = request.getfixturevalue(name)
     schema_id = Registry(cleanup, url).register_order(kind)
     server = start_server(WITH_NATS | {"schemas.registry": url})
     create_checked(server)
-    assert_checked(server, DOORS, kind, schema_id)
+    assert_checked(server, LISTENERS, kind, schema_id)
     assert by_curl(server, [framed(99, GOOD[kind])]) != [None]
     status, answer = curl(f"{server.url}/v1/streams/orders/publish/json", GOOD["JSON"])
     assert (status, answer.get("schema_id")) == (200, schema_id), answer
-    assert [it.get("json") for it in decoded(server)] == [ORDER] * (2 * len(DOORS) + 1)
+    assert [it.get("json") for it in decoded(server)] == [ORDER] * (2 * len(LISTENERS) + 1)
     answer = Registry(cleanup, server.url).http.get("/subjects")
     assert answer.status_code == 404 and url in answer.text
 

@@ -3,7 +3,7 @@
 import pytest
 from clients import config, values
 from confluent_kafka import KafkaError, KafkaException, Producer
-from doors import GOOD, WRONG
+from listeners import GOOD, WRONG
 from registries import WHOLE_ORDER, Registry, create_checked, framed
 from server import DEADLINE, wait_until
 

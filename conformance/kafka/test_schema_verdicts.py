@@ -9,8 +9,8 @@ from random import Random
 import fastavro
 import jsonschema
 import pytest
-from doors import by_websocket
 from google.protobuf.message import DecodeError
+from listeners import by_websocket
 from random_schemas import Avro, avro_value, damaged, json_schema, json_value
 from registries import PROTOS, Registry, body, create_checked, framed, message_class
 from test_schema_clients import flink_avro

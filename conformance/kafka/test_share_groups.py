@@ -66,7 +66,7 @@ def test_a_large_batch_does_not_join_a_response_beyond_its_limit(broker, group):
             assert [len(it.value()) for it in wait_until(lambda: polled(member), "a record")] == [size]
 
 
-def test_members_of_three_doors_share_one_queue(server, cleanup):
+def test_members_of_three_listeners_share_one_queue(server, cleanup):
     group = ShareGroup(cleanup, server)
     group.configure(QUICK)
     url, seen = f"{server.url}/v1/queues/{group.name}", {"kafka": [], "http": [], "rust": []}

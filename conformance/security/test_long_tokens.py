@@ -20,7 +20,7 @@ MESSAGES = "/v1/streams/orders/messages"
 GUIDS = [f"{number:08}-0000-4000-8000-000000000000" for number in range(256)]
 
 
-class Doors:
+class Listeners:
     """Each method shows a token at one listener, and returns the text of the refusal or `None`."""
 
     def __init__(self, start_server, cleanup, settings, group):
@@ -34,8 +34,8 @@ class Doors:
         self.api = cleanup.enter_context(httpx.Client(base_url=url, timeout=DEADLINE, trust_env=False))
 
     def answers(self, token):
-        doors = [self.grpc, self.header, self.url, self.websocket, self.console, self.nats, self.kafka, self.admin]
-        return {door.__name__: door(token) for door in doors}
+        listeners = [self.grpc, self.header, self.url, self.websocket, self.console, self.nats, self.kafka, self.admin]
+        return {listener.__name__: listener(token) for listener in listeners}
 
     def grpc(self, token):
         try:
@@ -102,11 +102,11 @@ class Doors:
 def test_every_listener_takes_256_groups_and_says_why_it_refuses_a_token(start_server, cleanup, tmp_path):
     issuer = Issuer(cleanup, tmp_path, 3600)
     settings = {"auth.oidc.issuer": issuer.url, "auth.oidc.audience": "liftbridge", "auth.oidc.groups": "groups"}
-    doors = Doors(start_server, cleanup, settings | {"auth.stores": "agreed,oidc"}, GUIDS[-1])
+    listeners = Listeners(start_server, cleanup, settings | {"auth.stores": "agreed,oidc"}, GUIDS[-1])
 
     def answers(**claims):
         issuer.http.put("/users/bob", json=claims).raise_for_status()
-        return doors.answers(issuer.token("bob"))
+        return listeners.answers(issuer.token("bob"))
 
     # This token has nearly 32 KiB.
     assert not any((got := answers(groups=GUIDS, padding="x" * 13_000)).values()), got
@@ -137,12 +137,12 @@ def test_the_clusters_token_for_a_user_with_256_groups_works_at_every_listener(s
     ldap = {"url": f"ldap://127.0.0.1:{directory_port}", "base": BASE, "groups": "(member={dn})"}
     ldap |= {"bind.dn": f"cn=search,{BASE}", "bind.password": "search-secret"}
     settings = {f"auth.ldap.{key}": text for key, text in ldap.items()} | {"auth.stores": "agreed,ldap"}
-    doors = Doors(start_server, cleanup, settings, f"{255:064}")
+    listeners = Listeners(start_server, cleanup, settings, f"{255:064}")
 
-    answer = doors.api.post("/v1/auth/token", headers={"Authorization": basic("ada")})
-    assert not any((got := doors.answers(answer.json()["token"])).values()), got
-    assert doors.console("ada-secret", name="ada") is None
-    assert doors.web.post("/console/api/renew", json={}).status_code == 200
-    assert doors.web.get("/console/api/session").json()["name"] == "ada"
-    doors.web.post("/console/api/logout", json={})
-    assert not doors.web.cookies
+    answer = listeners.api.post("/v1/auth/token", headers={"Authorization": basic("ada")})
+    assert not any((got := listeners.answers(answer.json()["token"])).values()), got
+    assert listeners.console("ada-secret", name="ada") is None
+    assert listeners.web.post("/console/api/renew", json={}).status_code == 200
+    assert listeners.web.get("/console/api/session").json()["name"] == "ada"
+    listeners.web.post("/console/api/logout", json={})
+    assert not listeners.web.cookies

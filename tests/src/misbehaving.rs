@@ -1,19 +1,19 @@
-//! Clients that misbehave at the doors of a server, and a user who behaves well beside them. A system test and a
+//! Clients that misbehave at the listeners of a server, and a user who behaves well beside them. A system test and a
 //! benchmark share them.
 //!
 //! | module | job |
 //! |---|---|
 //! | `table` | the ways to misbehave |
-//! | `script`, `requests` | what the clients of one row send at one door |
+//! | `script`, `requests` | what the clients of one row send at one listener |
 //! | `crowd`, `http2` | sends that on raw sockets |
-//! | `user` | publishes and reads at every door |
+//! | `user` | publishes and reads at every listener |
 //! | `site`, `schemas` | the streams, users, rules and schemas of the servers |
-//! | `doors`, `kafka` | connections and logins |
+//! | `listeners`, `kafka` | connections and logins |
 
 mod crowd;
-mod doors;
 mod http2;
 mod kafka;
+mod listeners;
 mod requests;
 mod schemas;
 mod script;
@@ -22,10 +22,10 @@ mod table;
 mod user;
 
 pub use crowd::Crowd;
-pub use doors::{Door, Doors, Login};
 pub use kafka::KafkaLink;
+pub use listeners::{Listeners, Login, Protocol};
 pub use script::Scale;
-pub use site::{Mode, Role, Site, with_all_doors};
+pub use site::{Mode, Role, Site, with_all_listeners};
 pub use table::{ROWS, Row, Tier, Work};
 pub use user::{HttpLink, LARGER_BYTES, SMALL_BYTES, User};
 

@@ -4,8 +4,8 @@
 //! A module is a file. It depends on what it names in `use` statements and in paths that begin with `crate::`. A call
 //! of a method counts only as a use of its type, even if another file defines the method.
 //!
-//! Rooms, which are the modules at the top of a crate with all files below them, are checked as well. Some crates have
-//! large circles of rooms. These may only become smaller.
+//! Top-level modules, each with all files below it, are checked as well. Some crates have
+//! large circles of top-level modules. These may only become smaller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,8 +16,8 @@ use crate::workspace::{Failure, root};
 /// The most modules in a circle.
 const MODULES_MAX: usize = 5;
 
-/// Crates with a larger circle of rooms, and its size.
-const ROOMS_RATCHET: &[(&str, usize)] = &[("client", 9), ("metadata-raft", 6), ("partition", 10)];
+/// Crates with a larger circle of top-level modules, and its size.
+const TOP_LEVEL_RATCHET: &[(&str, usize)] = &[("client", 9), ("metadata-raft", 6), ("partition", 10)];
 
 /// Modules by their path, such as `read/cursors`; the crate's root is the empty path. Each has the modules that it
 /// uses.
@@ -34,8 +34,10 @@ pub(crate) fn findings() -> Result<Vec<String>, Failure> {
         let mut files = BTreeMap::new();
         read_modules(&folder.join("src"), "", &mut files).map_err(failed)?;
         let modules = graph(&files);
-        let rooms_max = ROOMS_RATCHET.iter().find(|(of, _)| *of == name).map_or(MODULES_MAX, |(_, size)| *size);
-        for (kind, graph, limit) in [("rooms", rooms(&modules), rooms_max), ("modules", modules, MODULES_MAX)] {
+        let top_level_max = TOP_LEVEL_RATCHET.iter().find(|(of, _)| *of == name).map_or(MODULES_MAX, |(_, size)| *size);
+        for (kind, graph, limit) in
+            [("top-level modules", top_level(&modules), top_level_max), ("modules", modules, MODULES_MAX)]
+        {
             let circle = Vec::from_iter(largest_circle(&graph));
             let count = circle.len();
             if count > limit {
@@ -49,14 +51,14 @@ pub(crate) fn findings() -> Result<Vec<String>, Failure> {
     Ok(findings)
 }
 
-/// The same graph with all modules of a room as one.
-fn rooms(modules: &Graph) -> Graph {
-    let room = |module: &String| module.split('/').next().unwrap_or_default().to_owned();
-    let mut rooms = Graph::new();
+/// The same graph with each top-level module and its submodules as one.
+fn top_level(modules: &Graph) -> Graph {
+    let top_of = |module: &String| module.split('/').next().unwrap_or_default().to_owned();
+    let mut top_level = Graph::new();
     for (module, used) in modules {
-        rooms.entry(room(module)).or_default().extend(used.iter().map(room));
+        top_level.entry(top_of(module)).or_default().extend(used.iter().map(top_of));
     }
-    rooms
+    top_level
 }
 
 /// The text without comments and without the tests at its end.
@@ -85,7 +87,7 @@ fn read_modules(folder: &Path, path: &str, files: &mut BTreeMap<String, String>)
 }
 
 fn graph(files: &BTreeMap<String, String>) -> Graph {
-    // A door hands on what a module behind it defines. Modules that use it depend on that module, not on the door.
+    // The user of a re-export depends on the module that defines the item.
     let handed_on: BTreeMap<&String, Vec<Vec<String>>> =
         files.iter().map(|(module, code)| (module, imports(code, module, true))).collect();
     let modules = files.iter().map(|(module, code)| {
@@ -102,7 +104,7 @@ fn defining_module(
     handed_on: &BTreeMap<&String, Vec<Vec<String>>>,
 ) -> String {
     let mut path = path.to_vec();
-    // A crate has only a few doors behind each other.
+    // A crate has only a few re-exports in a row.
     for _ in 0..8 {
         let depth = (0..=path.len()).rev().find(|depth| files.contains_key(&path[..*depth].join("/"))).unwrap_or(0);
         let module = path[..depth].join("/");
@@ -217,9 +219,9 @@ mod tests {
     }
 
     #[test]
-    fn a_door_hands_on_what_is_behind_it() {
-        let door = ("room", "mod inner;\npub(crate) use inner::{\n    Inner,\n    Other,\n};");
-        check(&[door, ("room/inner", "use crate::a::A;"), ("a", "use crate::room::Inner;")], &["a", "room/inner"]);
-        check(&[door, ("room/inner", ""), ("a", "use crate::room::Inner;")], &[]);
+    fn a_re_export_counts_for_the_module_that_defines_the_item() {
+        let parent = ("room", "mod inner;\npub(crate) use inner::{\n    Inner,\n    Other,\n};");
+        check(&[parent, ("room/inner", "use crate::a::A;"), ("a", "use crate::room::Inner;")], &["a", "room/inner"]);
+        check(&[parent, ("room/inner", ""), ("a", "use crate::room::Inner;")], &[]);
     }
 }

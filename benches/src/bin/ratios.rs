@@ -47,7 +47,7 @@ enum Group {
     Links,
     /// A user beside misbehaving clients, and the same user alone.
     Misbehaving,
-    /// Publishing, reading and positions at each door, beside the build that `--other-server` names.
+    /// Publishing, reading and positions at each listener, beside the build that `--other-server` names.
     Builds,
 }
 

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use liftbridge_client::{Offset, PartitionId, Start, Subscribe};
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_kafka_codec::messages::{fetch, find_coordinator, offset_commit};
-use liftbridge_tests::misbehaving::{Door, Doors, HttpLink, KafkaLink};
+use liftbridge_tests::misbehaving::{HttpLink, KafkaLink, Listeners, Protocol};
 
 use super::{Build, UNARY_CALLS};
 use crate::Failure;
@@ -36,7 +36,7 @@ pub(super) enum Consuming {
 
 impl Build {
     /// Handles about `count` messages or positions, and returns their number.
-    pub(super) async fn consume(&self, way: Consuming, doors: &Doors, count: u64) -> Result<u64, Failure> {
+    pub(super) async fn consume(&self, way: Consuming, listeners: &Listeners, count: u64) -> Result<u64, Failure> {
         let (count, each) = (count.min(STORED), count.div_ceil(UNARY_CALLS));
         let names = (0..UNARY_CALLS).map(|number| format!("consumer-{number}"));
         let done = match way {
@@ -44,11 +44,11 @@ impl Build {
                 return tokio::spawn(subscribe(self.connection.clone(), count)).await?.map(|()| count);
             }
             Consuming::Batches => return self.read_batches(count).await,
-            Consuming::HttpPages => return read_pages(doors, count).await,
-            Consuming::KafkaFetches => return fetch_by_kafka(doors, count).await,
+            Consuming::HttpPages => return read_pages(listeners, count).await,
+            Consuming::KafkaFetches => return fetch_by_kafka(listeners, count).await,
             Consuming::SetCursors => try_join_all(names.map(|name| self.set_cursor(name, each))).await,
             Consuming::FetchCursors => try_join_all(names.map(|name| self.fetch_cursor(name, each))).await,
-            Consuming::KafkaCommits => try_join_all(names.map(|name| commit_by_kafka(doors, name, each))).await,
+            Consuming::KafkaCommits => try_join_all(names.map(|name| commit_by_kafka(listeners, name, each))).await,
         };
         done.map(|_| each * UNARY_CALLS)
     }
@@ -78,8 +78,8 @@ impl Build {
     }
 }
 
-async fn read_pages(doors: &Doors, count: u64) -> Result<u64, Failure> {
-    let mut link = HttpLink::open(doors, Door::Http1, None).await?;
+async fn read_pages(listeners: &Listeners, count: u64) -> Result<u64, Failure> {
+    let mut link = HttpLink::open(listeners, Protocol::Http1, None).await?;
     let mut next = 0;
     while next < count {
         let page = link.get(&format!("/v1/streams/{READ}/messages?partition=0&from={next}&limit=1000")).await?;
@@ -88,8 +88,8 @@ async fn read_pages(doors: &Doors, count: u64) -> Result<u64, Failure> {
     Ok(next)
 }
 
-async fn fetch_by_kafka(doors: &Doors, count: u64) -> Result<u64, Failure> {
-    let mut link = KafkaLink::open(doors, None).await?;
+async fn fetch_by_kafka(listeners: &Listeners, count: u64) -> Result<u64, Failure> {
+    let mut link = KafkaLink::open(listeners, None).await?;
     let mut fetch_offset = 0;
     while fetch_offset < count.cast_signed() {
         let partitions =
@@ -106,8 +106,8 @@ async fn fetch_by_kafka(doors: &Doors, count: u64) -> Result<u64, Failure> {
     Ok(fetch_offset.cast_unsigned())
 }
 
-async fn commit_by_kafka(doors: &Doors, group_id: String, times: u64) -> Result<(), Failure> {
-    let mut link = KafkaLink::open(doors, None).await?;
+async fn commit_by_kafka(listeners: &Listeners, group_id: String, times: u64) -> Result<(), Failure> {
+    let mut link = KafkaLink::open(listeners, None).await?;
     let (began, mut committed) = (Instant::now(), 0);
     while committed < times {
         let committed_offset = NEXT_POSITION.fetch_add(1, Ordering::Relaxed).cast_signed();

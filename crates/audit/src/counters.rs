@@ -1,4 +1,4 @@
-//! Counts of allowed publishes and reads, by identity, door, call and resource.
+//! Counts of allowed publishes and reads, by identity, listener, call and resource.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -14,7 +14,7 @@ use crate::queue::Entry;
 
 /// How many combinations have a count of their own. All further ones share one.
 pub(crate) const COMBINATIONS_MAX: usize = 65_536;
-/// How many of them one user has. Its further requests are counted by door and call, without their resource.
+/// How many of them one user has. Its further requests are counted by listener and call, without their resource.
 pub(crate) const USER_COMBINATIONS_MAX: usize = 1024;
 
 /// Counts the requests of one combination. It stays valid for as long as a call keeps it.
@@ -33,7 +33,7 @@ impl Counter {
     }
 }
 
-/// The source and name of the client, the door, the call, and the kind and name of the resource, if it is
+/// The source and name of the client, the listener, the call, and the kind and name of the resource, if it is
 /// told apart.
 type Key<Text> = (Source, Text, &'static str, &'static str, Option<Kind>, Text);
 
@@ -77,7 +77,7 @@ impl Counters {
 
     pub(crate) fn of(&self, actor: &Actor, call: &'static str, on: Resource<'_>) -> Counter {
         let (user, name) = (short_name(&actor.identity.name), short_name(on.name));
-        let key = (actor.identity.source, user, actor.door, call, Some(on.kind), name);
+        let key = (actor.identity.source, user, actor.protocol, call, Some(on.kind), name);
         if let Ok(counter) = self.look_up(&self.table.read(), key) {
             return counter;
         }
@@ -106,12 +106,12 @@ impl Counters {
         if let Some(counter) = table.find(self.hasher.hash_one(key), key) {
             return Ok(counter);
         }
-        let (source, user, door, call, ..) = key;
+        let (source, user, protocol, call, ..) = key;
         let count = table.user_counts.get(&self.hasher.hash_one((source, user)));
         if count.is_none_or(|count| *count < USER_COMBINATIONS_MAX) {
             return Err(key);
         }
-        let key = (source, user, door, call, None, "");
+        let key = (source, user, protocol, call, None, "");
         table.find(self.hasher.hash_one(key), key).ok_or(key)
     }
 

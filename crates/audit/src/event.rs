@@ -27,7 +27,7 @@ pub struct Actor {
     /// Its address, if it has one.
     pub from: Option<SocketAddr>,
     /// The protocol that it uses, such as `grpc`.
-    pub door: &'static str,
+    pub protocol: &'static str,
     /// Whether its connection has TLS.
     pub tls: bool,
 }
@@ -104,7 +104,7 @@ impl Event<'_> {
             if let Some(from) = from {
                 push_text(&mut fields, "from", from, ESCAPED_NAME_BYTES_MAX);
             }
-            push_text(&mut fields, "door", actor.door, WORD_BYTES_MAX);
+            push_text(&mut fields, "door", actor.protocol, WORD_BYTES_MAX);
         }
         match self.on {
             Some(Resource { kind: Kind::Cluster, .. }) => push_name(&mut fields, "on", "", "cluster"),

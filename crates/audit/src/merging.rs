@@ -41,7 +41,7 @@ struct Flood {
     class: &'static str,
     call: &'static str,
     outcome: &'static str,
-    door: &'static str,
+    protocol: &'static str,
 }
 
 /// What has happened in this minute.
@@ -118,7 +118,7 @@ impl Merging {
             self.flooders.push(owner.clone());
         }
         let (is_named, Event { class, call, outcome, .. }) = (owner.user_name().is_some(), *event);
-        let mut flood = Flood { owner: Some(owner), class: class.name(), call, outcome, door: actor.door };
+        let mut flood = Flood { owner: Some(owner), class: class.name(), call, outcome, protocol: actor.protocol };
         if !is_named && !self.floods.contains_key(&flood) {
             flood.owner = flood.owner.filter(|_| self.nameless_flood_count < ADDRESSES_MAX);
             self.nameless_flood_count += 1;

@@ -36,7 +36,7 @@ pub fn to_ocsf(record: &Record) -> Value {
             "uid": format!("{}:{}", record.server, record.seq), "sequence": record.seq, "event_code": record.call,
         },
         "unmapped": {
-            "server": record.server, "prev": record.prev, "by": record.by, "door": record.door, "tls": record.tls,
+            "server": record.server, "prev": record.prev, "by": record.by, "door": record.protocol, "tls": record.tls,
             "on": record.on, "rule": record.rule, "before": record.before, "after": record.after,
             "token_id": record.token_id,
         },
@@ -102,7 +102,7 @@ fn endpoint(record: &Record) -> Value {
     match record.from.as_deref().map(|from| (from, from.parse::<SocketAddr>())) {
         Some((_, Ok(address))) => json!({ "ip": address.ip().to_string(), "port": address.port() }),
         Some((ip, Err(_))) => json!({ "ip": ip }),
-        None => json!({ "name": record.door.as_deref().unwrap_or("unknown") }),
+        None => json!({ "name": record.protocol.as_deref().unwrap_or("unknown") }),
     }
 }
 

@@ -28,7 +28,8 @@ pub struct Record {
     /// The client's address. Merged records have no port.
     pub from: Option<String>,
     /// The client's protocol.
-    pub door: Option<String>,
+    #[serde(rename = "door")]
+    pub protocol: Option<String>,
     /// Whether the connection has TLS.
     pub tls: Option<bool>,
     /// What the call acts on, such as `stream:orders`.

@@ -1,4 +1,4 @@
-//! The handle through which gRPC, HTTP and NATS call the broker. It hands each call to a room.
+//! The handle through which gRPC, HTTP and NATS call the broker. It hands each call to a module.
 
 mod feature_level;
 mod propose;
@@ -21,9 +21,9 @@ pub struct Broker {
     pub(crate) patience: Patience,
 }
 
-/// Declares the handle of each room, and the method of the broker that gives it. A room's files add its calls.
-macro_rules! rooms {
-    ($($(#[$doc:meta])* $room:ident: $calls:ident;)*) => {$(
+/// Declares the handle of each module, and the method of the broker that gives it. A module's files add its calls.
+macro_rules! handles {
+    ($($(#[$doc:meta])* $module:ident: $calls:ident;)*) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Debug)]
         pub struct $calls<'a> {
@@ -33,14 +33,14 @@ macro_rules! rooms {
 
         impl Broker {
             $(#[$doc])*
-            pub fn $room(&self) -> $calls<'_> {
+            pub fn $module(&self) -> $calls<'_> {
                 $calls { broker: self, node: &self.node }
             }
         }
     )*};
 }
 
-rooms! {
+handles! {
     /// What publishers ask of a broker.
     publishing: PublishCalls;
     /// What readers ask of a broker.
@@ -61,7 +61,7 @@ rooms! {
     transactions: TransactionCalls;
     /// What members and operators of queues ask of a broker.
     queues: QueueCalls;
-    /// The registry of schemas, and what doors need to encode and decode.
+    /// The registry of schemas, and what listeners need to encode and decode.
     schemas: SchemaCalls;
     /// What links to other clusters ask of a broker.
     links: LinkCalls;

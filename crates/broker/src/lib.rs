@@ -3,9 +3,9 @@
 //!
 //! It carries out what the replication core decides. It contains no gRPC, HTTP, NATS or protobuf.
 //!
-//! A room uses only the rooms above it in this table.
+//! A module uses only the modules above it in this table.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
 //! | `peers`, `audience`, `link_service` | the ports to other servers, to subscribers that are not streams, and to links |

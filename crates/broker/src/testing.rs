@@ -1,4 +1,4 @@
-//! For the tests of the doors: one of each refusal of a message, and a file that records what a door answers.
+//! For the tests of the listeners: one of each refusal of a message, and a file that records what a listener answers.
 
 use std::fs;
 use std::path::Path;

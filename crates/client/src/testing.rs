@@ -129,7 +129,7 @@ impl MockBroker {
         let broker = Self { address, script: Arc::default(), cluster };
         broker.cluster().brokers.push(broker.description());
         let (api, admin) = (ApiServer::new(broker.clone()), AdminServer::new(broker.clone()));
-        let mut server = server.layer(broker.doorman());
+        let mut server = server.layer(broker.listenerman());
         let server =
             server.add_service(BatchesServer::new(broker.clone())).add_service(AuthServer::new(broker.clone()));
         let server = server.add_service(ProducersServer::new(broker.clone()));

@@ -1,4 +1,4 @@
-//! Renders the metrics and the diagnostics for all doors, one request at a time.
+//! Renders the metrics and the diagnostics for all listeners, one request at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    /// An inspector with an empty page and no process, for a door that runs by itself.
+    /// An inspector with an empty page and no process, for a listener that runs by itself.
     pub fn detached() -> Arc<Self> {
         Self::new(MetricsPage::detached(), Arc::new(NoProcess))
     }

@@ -32,7 +32,7 @@ pub trait Diagnostics: Debug + Send + Sync {
     fn show_metrics(&self);
 }
 
-/// No process: for a door that runs by itself.
+/// No process: for a listener that runs by itself.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NoProcess;
 

@@ -7,7 +7,7 @@ pub(crate) const LOCAL_NAME: &str = "local";
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Protocol {
     /// gRPC.
     Grpc,
     /// HTTP and WebSocket.
@@ -33,7 +33,7 @@ pub enum Transport<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival<'a> {
     /// Its protocol.
-    pub door: Door,
+    pub protocol: Protocol,
     /// How its client is connected.
     pub transport: Transport<'a>,
 }

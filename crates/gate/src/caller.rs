@@ -11,7 +11,7 @@ use liftbridge_audit::{Actor, Class, Counter, Event};
 use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Owner, Resource};
 use metrics::counter;
 
-use crate::arrival::Door;
+use crate::arrival::Protocol;
 use crate::clock::now;
 use crate::gate::{Gate, Shared, View};
 use crate::logins::Login;
@@ -27,7 +27,7 @@ pub struct Caller(pub(crate) Arc<Client>);
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) gate: Gate,
-    pub(crate) door: Door,
+    pub(crate) protocol: Protocol,
     pub(crate) actor: Actor,
     pub(crate) login: Login,
     owner: Owner,
@@ -60,13 +60,13 @@ impl Tally {
 }
 
 impl Caller {
-    pub(crate) fn new(gate: Gate, door: Door, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
+    pub(crate) fn new(gate: Gate, protocol: Protocol, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
         let standing = ArcSwap::from_pointee(standing_of(&gate.0, &actor, &login, client_id.as_deref()));
         let mut owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
-        if rules_apply_to(door, &standing.load().view) {
+        if rules_apply_to(protocol, &standing.load().view) {
             owner = owner.with_identity(actor.identity.clone());
         }
-        Self(Arc::new(Client { gate, door, actor, login, owner, client_id, standing }))
+        Self(Arc::new(Client { gate, protocol, actor, login, owner, client_id, standing }))
     }
 
     /// The client's name and its source.
@@ -231,7 +231,7 @@ impl Caller {
     }
 
     fn is_checked(&self, standing: &Standing) -> bool {
-        standing.view.mode != AccessMode::Open && rules_apply_to(self.0.door, &standing.view)
+        standing.view.mode != AccessMode::Open && rules_apply_to(self.0.protocol, &standing.view)
     }
 
     /// Decides a request. Records it if it is denied. If it passes, the caller counts it.
@@ -308,6 +308,6 @@ fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&s
 }
 
 /// Casbin files say nothing about the NATS endpoint, which has its own permissions.
-fn rules_apply_to(door: Door, view: &View) -> bool {
-    door != Door::Nats || view.file.is_none()
+fn rules_apply_to(protocol: Protocol, view: &View) -> bool {
+    protocol != Protocol::Nats || view.file.is_none()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::{CertificateField, ITERATIONS_DEFAULT, Source, Superuser, TokenIssuer, UserStore};
 use liftbridge_policy_file::PolicyFile;
 
-use crate::room::DoorLimits;
+use crate::room::ListenerLimits;
 
 /// The settings of a gate. They are local: no agreed state can lock the superusers out.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct GateConfig {
     /// How long a rate is saved up for a client that is idle.
     pub quota_burst: Duration,
     /// The memory and the time that clients get.
-    pub limits: DoorLimits,
+    pub limits: ListenerLimits,
 }
 
 impl Default for GateConfig {
@@ -57,7 +57,7 @@ impl Default for GateConfig {
             scram_iterations: ITERATIONS_DEFAULT,
             allows_plaintext: false,
             quota_burst: Duration::from_secs(1),
-            limits: DoorLimits::default(),
+            limits: ListenerLimits::default(),
         }
     }
 }

@@ -47,7 +47,7 @@ mod visitor;
 
 pub use accounts::{AppliedLimit, Slot};
 pub use administration::{AccessError, Changed, Explained};
-pub use arrival::{Arrival, Door, Transport};
+pub use arrival::{Arrival, Protocol, Transport};
 pub use caller::Caller;
 pub use config::GateConfig;
 pub use credentials::Credentials;
@@ -63,5 +63,5 @@ pub use needs::{Change, ChangeLinks, Governed, Need, SetLogLevels};
 pub use pass::Pass;
 pub use queues::{QueueRefusal, Taken};
 pub use refusal::{Refusal, RefusalKind};
-pub use room::DoorLimits;
+pub use room::ListenerLimits;
 pub use visitor::Visitor;

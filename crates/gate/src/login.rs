@@ -61,7 +61,7 @@ impl Visitor {
         }
     }
 
-    /// Records a login that a door has refused by its own list of users.
+    /// Records a login that a listener has refused by its own list of users.
     pub fn record_failed_login(&self, name: Option<&str>, reason: &str) {
         self.fail(name, "failed", reason, Refusal::WrongPassword);
     }

@@ -119,7 +119,7 @@ impl Caller {
     }
 }
 
-/// Adds a delay to the metrics when it is dropped. So a delay also counts if a door ends it early.
+/// Adds a delay to the metrics when it is dropped. So a delay also counts if a listener ends it early.
 struct Counted<'a> {
     caller: &'a Caller,
     account: &'a Account,

@@ -8,7 +8,7 @@ use liftbridge_auth::{AccessMode, Action, Found, Identity, Limit, Owner, Source,
 use liftbridge_broker::{Broker, GiveQueue, Principal, Queue, QueueOwner, QueuePlan, Writes};
 use liftbridge_queues::QueueError;
 
-use crate::arrival::{Door, LOCAL_NAME};
+use crate::arrival::{LOCAL_NAME, Protocol};
 use crate::caller::Caller;
 use crate::gate::{Gate, Shared};
 use crate::logins::Login;
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 const TO_GIVE: Need<'_> = Need::on_cluster(Action::ManageAccess);
 
 /// The audit log has this in place of a protocol.
-const DOOR_NAME: &str = "queue";
+const PROTOCOL_NAME: &str = "queue";
 
 impl Governed for GiveQueue {
     fn need(&self) -> Need<'_> {
@@ -108,9 +108,9 @@ impl Gate {
             Ok(None) => return Err(format!("the owner `{name}` of the queue can no longer log in: run `queues give`")),
             Err(refusal) => return Err(format!("the owner `{name}` of the queue cannot be looked up: {refusal}")),
         };
-        let actor = Actor { identity: login.identity.clone(), from: None, door: DOOR_NAME, tls: false };
+        let actor = Actor { identity: login.identity.clone(), from: None, protocol: PROTOCOL_NAME, tls: false };
         // The rules apply as they do to a client of the API.
-        Ok(Caller::new(self, Door::Grpc, actor, login, None))
+        Ok(Caller::new(self, Protocol::Grpc, actor, login, None))
     }
 }
 

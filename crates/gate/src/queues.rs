@@ -1,5 +1,5 @@
 //! Requests about queues. Their rights depend on the queue's streams, so the right to its name is checked first: a
-//! client without that one learns nothing. All doors come here, so they agree.
+//! client without that one learns nothing. All listeners come here, so they agree.
 
 use std::sync::Arc;
 use std::time::Duration;

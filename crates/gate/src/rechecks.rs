@@ -1,6 +1,6 @@
 //! Follows the users of LDAP and SQL while they are logged in. Such a store does not report its changes.
 //!
-//! A changed answer makes a new view. So every door ends its calls as it does for a user of the cluster.
+//! A changed answer makes a new view. So every listener ends its calls as it does for a user of the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;

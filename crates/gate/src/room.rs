@@ -1,4 +1,4 @@
-//! The pools that all doors share, and what one connection has of them.
+//! The pools that all listeners share, and what one connection has of them.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ const STRANGERS: Purpose = Purpose {
     refusal: "requests without a login fill `limits.strangers.bytes` of the server: log in, or try again later",
 };
 
-/// The limits that hold at all doors.
+/// The limits that hold at all listeners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DoorLimits {
+pub struct ListenerLimits {
     /// The memory for requests that arrive or wait, and for answers that their clients have not read.
     pub request_bytes: usize,
     /// The same for clients that have not logged in where they have to.
@@ -29,7 +29,7 @@ pub struct DoorLimits {
     pub request_time: Duration,
 }
 
-impl Default for DoorLimits {
+impl Default for ListenerLimits {
     fn default() -> Self {
         Self {
             request_bytes: 768 * 1024 * 1024,
@@ -40,7 +40,7 @@ impl Default for DoorLimits {
     }
 }
 
-/// The memory and the processors of all doors.
+/// The memory and the processors of all listeners.
 #[derive(Debug)]
 pub(crate) struct Pools {
     pub(crate) requests: Pool,
@@ -51,7 +51,7 @@ pub(crate) struct Pools {
 }
 
 impl Pools {
-    pub(crate) fn new(limits: DoorLimits) -> Self {
+    pub(crate) fn new(limits: ListenerLimits) -> Self {
         let delivery_bytes = limits.request_bytes / 2;
         Self {
             requests: Pool::of_bytes(REQUESTS, limits.request_bytes - delivery_bytes),

@@ -1,5 +1,5 @@
 //! Requests about schemas. The subjects `X-value` and `X-key` count as the stream `X`, and any other subject as a
-//! stream of its own name. All doors come here, so they agree.
+//! stream of its own name. All listeners come here, so they agree.
 
 use std::sync::Arc;
 

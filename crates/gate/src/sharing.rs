@@ -1,11 +1,11 @@
-//! How doors get memory, places and turns for their clients. `liftbridge-pool` has the rules of sharing them.
+//! How listeners get memory, places and turns for their clients. `liftbridge-pool` has the rules of sharing them.
 
 use std::time::Duration;
 
 use liftbridge_auth::{AccessMode, Action, Identity, Owner};
 use liftbridge_pool::{Claim, Entrance, EntranceConfig, InTurns, Place, Pool, Purpose};
 
-use crate::arrival::Door;
+use crate::arrival::Protocol;
 use crate::caller::Caller;
 use crate::gate::Gate;
 use crate::needs::Need;
@@ -22,12 +22,12 @@ const TOO_MANY: &str = "too many connections: close some, or raise `limits.conne
 
 impl Gate {
     /// The places of a listener for clients.
-    pub fn entrance(&self, door: Door, connections_max: usize) -> Entrance {
-        let purpose = match door {
-            Door::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
-            Door::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
-            Door::Kafka => Purpose { label: "kafka_connections", refusal: TOO_MANY },
-            Door::Nats => Purpose {
+    pub fn entrance(&self, protocol: Protocol, connections_max: usize) -> Entrance {
+        let purpose = match protocol {
+            Protocol::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
+            Protocol::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
+            Protocol::Kafka => Purpose { label: "kafka_connections", refusal: TOO_MANY },
+            Protocol::Nats => Purpose {
                 label: "nats_connections",
                 refusal: "too many connections: close some, or raise `max_connections` of the NATS endpoint",
             },

@@ -41,7 +41,7 @@ impl Governed for Named<'_> {
     }
 }
 
-/// The door checks the right to each partition or group, because only it knows their names.
+/// The listener checks the right to each partition or group, because only it knows their names.
 impl Governed for JoinTransaction {
     fn need(&self) -> Need<'_> {
         LOGIN

@@ -11,7 +11,7 @@ use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::accounts::Slot;
-use crate::arrival::{Arrival, Door, LOCAL_NAME, Transport};
+use crate::arrival::{Arrival, LOCAL_NAME, Protocol, Transport};
 use crate::caller::Caller;
 use crate::credentials::Credentials;
 use crate::gate::{Gate, Shared};
@@ -35,7 +35,7 @@ pub struct Visitor(Arc<Connection>);
 #[derive(Debug)]
 struct Connection {
     gate: Gate,
-    door: Door,
+    protocol: Protocol,
     /// The client as far as the connection shows it.
     actor: Actor,
     room: Room,
@@ -54,7 +54,7 @@ impl Gate {
     }
 
     /// Begins to serve a connection that has this place at its listener.
-    pub fn visit_at(&self, place: Option<Place>, Arrival { door, transport }: Arrival<'_>) -> Visitor {
+    pub fn visit_at(&self, place: Option<Place>, Arrival { protocol, transport }: Arrival<'_>) -> Visitor {
         let (identity, from, tls) = match transport {
             Transport::Plain(from) => (Identity::anonymous(), Some(from), false),
             Transport::Tls(from, der) => {
@@ -62,17 +62,17 @@ impl Gate {
             }
             Transport::Local => (Identity::new(Source::Local, LOCAL_NAME), None, false),
         };
-        let name = match door {
-            Door::Grpc => "grpc",
-            Door::Http => "http",
-            Door::Nats => "nats",
-            Door::Kafka => "kafka",
+        let name = match protocol {
+            Protocol::Grpc => "grpc",
+            Protocol::Http => "http",
+            Protocol::Nats => "nats",
+            Protocol::Kafka => "kafka",
         };
         let room = Room::new(place, Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())));
-        let (actor, (slots, callers)) = (Actor { identity, from, door: name, tls }, Default::default());
+        let (actor, (slots, callers)) = (Actor { identity, from, protocol: name, tls }, Default::default());
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
-        Visitor(Arc::new(Connection { gate: self.clone(), door, actor, room, place, slots, callers }))
+        Visitor(Arc::new(Connection { gate: self.clone(), protocol, actor, room, place, slots, callers }))
     }
 
     fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
@@ -141,7 +141,7 @@ impl Visitor {
         })
     }
 
-    /// The client of a connection whose door has checked its password itself.
+    /// The client of a connection whose listener has checked its password itself.
     ///
     /// # Errors
     /// When the client has too many connections.
@@ -155,7 +155,7 @@ impl Visitor {
     pub fn caller_for(&self, login: Login, client_id: Option<&str>) -> Caller {
         let client_id = client_id.filter(|id| is_name(id)).map(Arc::from);
         let actor = Actor { identity: login.identity.clone(), ..self.0.actor.clone() };
-        Caller::new(self.0.gate.clone(), self.0.door, actor, login, client_id)
+        Caller::new(self.0.gate.clone(), self.0.protocol, actor, login, client_id)
     }
 
     /// Like [`Self::caller_for`], for a connection that stays with this login.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
-use liftbridge_gate::{Door, Gate};
-use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, Protocol, Tls};
+use liftbridge_gate::{Gate, Protocol};
+use liftbridge_listener::{BindError, HttpFlavor, Lifetime, Listener, ListenerConfig, Tls};
 use tokio::sync::SetOnce;
 
 use crate::console::{Console, ConsoleConfig};
@@ -45,8 +45,8 @@ impl HttpConfig {
     async fn listen(&self, name: &'static str) -> Result<Listener, BindError> {
         let config = ListenerConfig {
             name,
-            protocol: Protocol::Http { takes_certificates: self.tls == HttpTls::Mutual },
-            entrance: self.gate.entrance(Door::Http, self.connections_max),
+            flavor: HttpFlavor::Http { takes_certificates: self.tls == HttpTls::Mutual },
+            entrance: self.gate.entrance(Protocol::Http, self.connections_max),
             takes_turns: true,
             refusal: REFUSAL,
             tls: self.certificates.clone().filter(|_| self.tls != HttpTls::None),

@@ -14,7 +14,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
-use liftbridge_gate::{Door, Gate};
+use liftbridge_gate::{Gate, Protocol};
 use liftbridge_listener::{CallExecutor, Connection, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve, Turn};
 use tokio::sync::SetOnce;
 use tokio_util::task::TaskTracker;
@@ -109,7 +109,7 @@ impl HttpServer {
 impl Serve for HttpServer {
     /// Returns when the connection ends, and the WebSocket that it may become.
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (visitor, valve) = (connection.visit(&self.gate, Door::Http), connection.valve());
+        let (visitor, valve) = (connection.visit(&self.gate, Protocol::Http), connection.valve());
         let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
         let (routes, requests, turn) = (routes.unwrap_or(&self.routes), TaskTracker::new(), Turn::default());
         let mut builder = BOUNDS.server_of_any_version(CallExecutor::new(&lifetime.tasks, &requests, visitor.place()));

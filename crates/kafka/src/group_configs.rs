@@ -1,6 +1,6 @@
 //! Between Kafka's group configs and the settings of queues. Setting one makes the queue.
 //!
-//! A config that has a setting is stored as that setting, so every door shows the same value. The others are stored
+//! A config that has a setting is stored as that setting, so every listener shows the same value. The others are stored
 //! under their Kafka names.
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
-use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
 use liftbridge_pool::{Entrance, Place};
 use liftbridge_types::HostPort;
 use thiserror::Error;
@@ -82,7 +82,7 @@ impl KafkaListener {
     /// Serves a client in this process, which passes every rule. `None` while no client is served yet.
     pub fn serve_local<S: AsyncRead + AsyncWrite>(&self, stream: S) -> Option<impl Future<Output = ()> + use<S>> {
         let context = Arc::clone(self.serving.get()?);
-        let visitor = context.gate.visit(Arrival { door: Door::Kafka, transport: Transport::Local });
+        let visitor = context.gate.visit(Arrival { protocol: Protocol::Kafka, transport: Transport::Local });
         Some(serve(tokio::io::split(stream), Session::new(context, visitor, 0, (Ipv4Addr::LOCALHOST, 0).into())))
     }
 
@@ -104,7 +104,7 @@ impl KafkaListener {
             gate,
             stopping: self.stopping.clone(),
         });
-        let entrance = context.gate.entrance(Door::Kafka, self.config.connections_max);
+        let entrance = context.gate.entrance(Protocol::Kafka, self.config.connections_max);
         let reception = Arc::new(Reception {
             context,
             tls: self.tls.clone(),
@@ -183,7 +183,7 @@ impl Reception {
     async fn receive(&self, mut stream: TcpStream, place: Place, listener: usize, peer: SocketAddr) {
         let _ = stream.set_nodelay(true);
         let session = |transport: Transport<'_>| {
-            let visitor = self.context.gate.visit_at(Some(place), Arrival { door: Door::Kafka, transport });
+            let visitor = self.context.gate.visit_at(Some(place), Arrival { protocol: Protocol::Kafka, transport });
             Session::new(Arc::clone(&self.context), visitor, listener, peer)
         };
         let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };

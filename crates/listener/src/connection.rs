@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use liftbridge_auth::Identity;
-use liftbridge_gate::{Arrival, Door, Gate, Visitor};
+use liftbridge_gate::{Arrival, Gate, Protocol, Visitor};
 use liftbridge_pool::Place;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -171,13 +171,13 @@ impl Connection {
     }
 
     /// Presents a client's connection to the gate.
-    pub fn visit(&self, gate: &Gate, door: Door) -> Visitor {
+    pub fn visit(&self, gate: &Gate, protocol: Protocol) -> Visitor {
         let transport = match &self.transport {
             Transport::Plain(_, peer) => liftbridge_gate::Transport::Plain(*peer),
             Transport::Encrypted(_, peer) => liftbridge_gate::Transport::Tls(*peer, self.certificate()),
             Transport::Local(_) => liftbridge_gate::Transport::Local,
         };
-        gate.visit_at(self.place.clone(), Arrival { door, transport })
+        gate.visit_at(self.place.clone(), Arrival { protocol, transport })
     }
 }
 

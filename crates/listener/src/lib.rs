@@ -1,4 +1,4 @@
-//! What the doors that speak HTTP share: gRPC, the HTTP API, and the wire between servers. It accepts connections,
+//! What the listeners that speak HTTP share: gRPC, the HTTP API, and the wire between servers. It accepts connections,
 //! encrypts them, bounds what they hold, and ends them in steps. It knows no request.
 //!
 //! | room | job |
@@ -6,7 +6,7 @@
 //! | `listener`, `local_socket`, `tls` | from an address to an accepted connection |
 //! | `connection`, `valve`, `ping_watch` | when a connection is read, and when it counts as dead |
 //! | `http2`, `counted_answer` | what the calls of a connection may hold |
-//! | `deadline`, `trace_headers` | the headers that mean the same at every door |
+//! | `deadline`, `trace_headers` | the headers that mean the same at every listener |
 //! | `lifetime` | the steps of a stop |
 
 mod connection;
@@ -33,6 +33,6 @@ pub use listener::{BindError, Listener, ListenerConfig, Serve};
 pub use local_socket::LocalSocket;
 pub use metrics::{Counted, describe_metrics};
 pub use ping_watch::{Backlog, PING_INTERVAL, PING_TIME_MAX};
-pub use tls::{ClientAuthorities, Credentials, Protocol, Tls, TlsError, TlsFiles, key_pair_error, verifier};
+pub use tls::{ClientAuthorities, Credentials, HttpFlavor, Tls, TlsError, TlsFiles, key_pair_error, verifier};
 pub use trace_headers::{StoredContext, carried};
 pub use valve::{Hold, ValveHandle};

@@ -19,7 +19,7 @@ use tracing::debug;
 use crate::connection::Connection;
 use crate::lifetime::Lifetime;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED, Counted};
-use crate::tls::{Protocol, Tls};
+use crate::tls::{HttpFlavor, Tls};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ pub struct ListenerConfig {
     /// Its name in metrics, in the log and in errors.
     pub name: &'static str,
     /// What its clients speak.
-    pub protocol: Protocol,
+    pub flavor: HttpFlavor,
     /// The places of its connections.
     pub entrance: Entrance,
     /// Whether its connections take turns on the processors. Those of other servers do not.
@@ -153,7 +153,7 @@ async fn open(
 ) -> Option<Connection> {
     let stopping = lifetime.stopping.clone();
     let Some(tls) = &config.tls else { return Some(Connection::plain(stream, peer, stopping)) };
-    match stopping.run_until_cancelled(handshake(stream, tls, config.protocol)).await? {
+    match stopping.run_until_cancelled(handshake(stream, tls, config.flavor)).await? {
         Ok(stream) => Some(Connection::encrypted(stream, peer, stopping)),
         Err(error) => {
             count_failed_handshake(config.name, peer, &error);
@@ -167,16 +167,16 @@ fn count_refused(listener: &'static str) {
     counter!(CONNECTIONS_REFUSED, "listener" => listener, "reason" => "limit").increment(1);
 }
 
-async fn handshake(stream: TcpStream, tls: &Tls, protocol: Protocol) -> io::Result<TlsStream<TcpStream>> {
+async fn handshake(stream: TcpStream, tls: &Tls, flavor: HttpFlavor) -> io::Result<TlsStream<TcpStream>> {
     let accepting = async {
         // A client without TLS could not understand the TLS alert, so it gets an HTTP answer.
-        if let Protocol::Http { .. } = protocol
+        if let HttpFlavor::Http { .. } = flavor
             && is_plain(&stream).await?
         {
             answer_plain(stream).await?;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak TLS"));
         }
-        tls.acceptor(protocol).accept(stream).await
+        tls.acceptor(flavor).accept(stream).await
     };
     let shaken = tokio::time::timeout(HANDSHAKE_TIME_MAX, accepting).await;
     shaken.unwrap_or_else(|elapsed| Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)))

@@ -68,7 +68,7 @@ impl Authority {
         &self,
         stream: TcpStream,
         identity: Option<&Certified>,
-        protocol: &[u8],
+        flavor: &[u8],
     ) -> std::io::Result<TlsStream<TcpStream>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.certificate().as_bytes()).unwrap()).unwrap();
@@ -84,7 +84,7 @@ impl Authority {
                 builder.with_client_auth_cert(chain, key).unwrap()
             }
         };
-        config.alpn_protocols = vec![protocol.to_vec()];
+        config.alpn_protocols = vec![flavor.to_vec()];
         TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(SERVER_NAME).unwrap(), stream).await
     }
 }

@@ -63,7 +63,7 @@ pub struct TlsFiles {
 
 /// The protocol of a listener, which TLS negotiates with the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum HttpFlavor {
     /// HTTP/1.1 or HTTP/2, as the client likes.
     Http {
         /// Whether clients may show a certificate. The routes decide what clients without one can use.
@@ -137,12 +137,12 @@ impl Tls {
     }
 
     /// An acceptor that uses the current certificates.
-    pub(crate) fn acceptor(&self, protocol: Protocol) -> TlsAcceptor {
+    pub(crate) fn acceptor(&self, flavor: HttpFlavor) -> TlsAcceptor {
         let current = self.current.load();
-        let config = match protocol {
-            Protocol::Http { takes_certificates: false } => &current.http,
-            Protocol::Http { takes_certificates: true } => &current.http_with_certificates,
-            Protocol::Http2 => &current.http2,
+        let config = match flavor {
+            HttpFlavor::Http { takes_certificates: false } => &current.http,
+            HttpFlavor::Http { takes_certificates: true } => &current.http_with_certificates,
+            HttpFlavor::Http2 => &current.http2,
         };
         TlsAcceptor::from(Arc::clone(config))
     }
@@ -177,7 +177,7 @@ fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, T
             (None, _) | (_, None) => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(credentials.pair.resolver());
-        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        config.alpn_protocols = protocols.iter().map(|flavor| flavor.to_vec()).collect();
         Ok(Arc::new(config))
     };
     Ok(Acceptors {

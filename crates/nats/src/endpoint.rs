@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use liftbridge_gate::{Door, Gate};
+use liftbridge_gate::{Gate, Protocol};
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -162,7 +162,7 @@ impl Endpoint {
             dispatch: self.dispatch.clone(),
             budget: shared_budget::for_deliveries(limits.delivery_bytes_max),
             intake,
-            entrance: self.gate.entrance(Door::Nats, limits.connections_max),
+            entrance: self.gate.entrance(Protocol::Nats, limits.connections_max),
             client_count: AtomicU64::new(0),
             slow_told: LogThrottle::default(),
         };

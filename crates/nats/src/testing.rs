@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use liftbridge_auth::{AccessChange, Authorized, Rule};
 use liftbridge_broker::{Broker, BrokerConfig, CreateStream, ReplicationFactor};
 use liftbridge_commitlog::MemoryVolume;
-use liftbridge_gate::{Arrival, Door, Gate, Transport, Visitor};
+use liftbridge_gate::{Arrival, Gate, Protocol, Transport, Visitor};
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, Subject};
 use parking_lot::Mutex;
 
@@ -69,7 +69,7 @@ pub(crate) fn open_gate() -> Gate {
 
 /// A connection from this machine.
 pub(crate) fn visitor(gate: &Gate) -> Visitor {
-    gate.visit(Arrival { door: Door::Nats, transport: Transport::Plain(SocketAddr::from(([127, 0, 0, 1], 1))) })
+    gate.visit(Arrival { protocol: Protocol::Nats, transport: Transport::Plain(SocketAddr::from(([127, 0, 0, 1], 1))) })
 }
 
 /// An anonymous client with these permissions at the endpoint.

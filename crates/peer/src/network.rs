@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::{PeerFrames, Peers};
-use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, Protocol};
+use liftbridge_listener::{BindError, HttpFlavor, Lifetime, Listener, ListenerConfig};
 use liftbridge_pool::{Entrance, Purpose};
 
 use crate::dial::Dialer;
@@ -59,7 +59,7 @@ impl PeerNetwork {
     pub async fn bind(config: PeerConfig) -> Result<Self, BindError> {
         let listener_config = ListenerConfig {
             name: "peer",
-            protocol: Protocol::Http2,
+            flavor: HttpFlavor::Http2,
             entrance: Entrance::by_address(CONNECTIONS, config.connections_max),
             takes_turns: false,
             refusal: b"",

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
-use liftbridge_gate::{Door, Gate};
+use liftbridge_gate::{Gate, Protocol};
 use liftbridge_links::{Links, LinksConfig};
-use liftbridge_listener::{BindError, Lifetime, Listener, ListenerConfig, LocalSocket, Protocol, Tls};
+use liftbridge_listener::{BindError, HttpFlavor, Lifetime, Listener, ListenerConfig, LocalSocket, Tls};
 
 use crate::AlternateAddresses;
 use crate::grpc::{ApiService, GrpcServer};
@@ -56,8 +56,8 @@ impl Server {
     pub async fn bind(config: ServerConfig) -> Result<Self, BindError> {
         let grpc_config = ListenerConfig {
             name: "grpc",
-            protocol: Protocol::Http2,
-            entrance: config.gate.entrance(Door::Grpc, config.connections_max),
+            flavor: HttpFlavor::Http2,
+            entrance: config.gate.entrance(Protocol::Grpc, config.connections_max),
             takes_turns: true,
             refusal: b"",
             tls: config.tls.clone(),

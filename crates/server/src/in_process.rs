@@ -36,7 +36,7 @@ pub struct Addresses {
 #[error("{0}")]
 pub struct ServerError(String);
 
-/// A server with all its doors, on threads of its own. Dropping it stops it.
+/// A server with all its listeners, on threads of its own. Dropping it stops it.
 ///
 /// A process can run several. They leave its signals and its `tracing` subscriber alone. They raise its limit of open
 /// files, and share one page of metrics.

@@ -1,4 +1,4 @@
-//! The Liftbridge server: it reads the configuration, puts the broker and its doors together, and runs them.
+//! The Liftbridge server: it reads the configuration, puts the broker and its listeners together, and runs them.
 
 mod arguments;
 mod config;

@@ -15,16 +15,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Interval, MissedTickBehavior, timeout};
 
-use super::doors::{Door, Doors, Socket, greet_nats, read_until, send};
 use super::kafka::KafkaLink;
+use super::listeners::{Listeners, Protocol, Socket, greet_nats, read_until, send};
 use super::requests::Sender;
 use super::script::{Manner, Opening, Request, Script};
 use super::site::{Role, Site};
 use super::table::Row;
 use super::{Failure, http2};
 
-/// How many connections of a door are being opened at the same time. More would overflow the listener's queue in the
-/// system, which is no part of the server.
+/// How many connections of a listener are being opened at the same time. More would overflow the listener's queue in
+/// the system, which is no part of the server.
 const OPENING_MAX: usize = 32;
 /// A connection that the server leaves waiting for this long no longer delays the next ones.
 const OPENING_TIME_MAX: Duration = Duration::from_millis(500);
@@ -58,27 +58,29 @@ pub(super) struct Tally {
 }
 
 impl Crowd {
-    /// Lets the clients of a row begin at these doors, once in each of these roles.
-    pub fn start(site: &Site, row: &Row, doors: &[Door], roles: &[Role]) -> Self {
+    /// Lets the clients of a row begin at these listeners, once in each of these roles.
+    pub fn start(site: &Site, row: &Row, listeners: &[Protocol], roles: &[Role]) -> Self {
         let (tally, files) = (Arc::new(Tally::default()), Arc::new(Semaphore::new(files_max())));
-        let groups = roles.iter().flat_map(|role| doors.iter().map(move |door| (role, door))).map(|(role, door)| {
-            let sender = Sender {
-                door: *door,
-                login: role.login(),
-                partition: site.partition,
-                scale: site.scale,
-                source: site.source.clone(),
-            };
-            Arc::new(Group {
-                script: (row.script)(&sender),
-                sender,
-                doors: site.doors.clone(),
-                source: role.source(),
-                opening: Semaphore::new(OPENING_MAX),
-                files: Arc::clone(&files),
-                tally: Arc::clone(&tally),
-            })
-        });
+        let groups = roles.iter().flat_map(|role| listeners.iter().map(move |protocol| (role, protocol))).map(
+            |(role, protocol)| {
+                let sender = Sender {
+                    protocol: *protocol,
+                    login: role.login(),
+                    partition: site.partition,
+                    scale: site.scale,
+                    source: site.source.clone(),
+                };
+                Arc::new(Group {
+                    script: (row.script)(&sender),
+                    sender,
+                    listeners: site.listeners.clone(),
+                    source: role.source(),
+                    opening: Semaphore::new(OPENING_MAX),
+                    files: Arc::clone(&files),
+                    tally: Arc::clone(&tally),
+                })
+            },
+        );
         let groups: Vec<Arc<Group>> = groups.collect();
         let ((stop, stopped), (tell, told)) = (oneshot::channel(), std::sync::mpsc::channel());
         let thread = std::thread::spawn(move || {
@@ -138,11 +140,11 @@ impl Tally {
     }
 }
 
-/// The clients at one door.
+/// The clients at one listener.
 struct Group {
     script: Script,
     sender: Sender,
-    doors: Doors,
+    listeners: Listeners,
     source: Ipv4Addr,
     opening: Semaphore,
     files: Arc<Semaphore>,
@@ -165,7 +167,7 @@ impl Group {
             let Script { requests, repeats, manner, opening, .. } = &self.script;
             let request = requests[index % requests.len()].clone();
             match opening {
-                Opening::Complete(_) if self.sender.door.is_http2() => {
+                Opening::Complete(_) if self.sender.protocol.is_http2() => {
                     http2::run(socket, request, *repeats, *manner, &self.tally).await
                 }
                 _ => self.talk(socket, request).await,
@@ -177,19 +179,19 @@ impl Group {
     }
 
     async fn open(&self) -> Result<Socket, Failure> {
-        let Sender { door, login, .. } = self.sender;
+        let Sender { protocol, login, .. } = self.sender;
         self.tally.dialing.fetch_add(1, Relaxed);
-        let dialed = self.doors.dial(door, self.source, self.script.manner != Manner::Deaf).await;
+        let dialed = self.listeners.dial(protocol, self.source, self.script.manner != Manner::Deaf).await;
         self.tally.dialing.fetch_sub(1, Relaxed);
         let stream = dialed?;
         self.tally.connected.fetch_add(1, Relaxed);
         let Opening::Complete(path) = &self.script.opening else { return Ok(Box::new(stream)) };
-        let mut socket = self.doors.secure(door, stream).await?;
-        match door {
-            Door::Grpc | Door::Http1 | Door::Http2 => {}
-            Door::Kafka => socket = KafkaLink::over(socket, login).await?.socket,
-            Door::Nats => greet_nats(&mut socket, login, "").await?,
-            Door::WebSocket => {
+        let mut socket = self.listeners.secure(protocol, stream).await?;
+        match protocol {
+            Protocol::Grpc | Protocol::Http1 | Protocol::Http2 => {}
+            Protocol::Kafka => socket = KafkaLink::over(socket, login).await?.socket,
+            Protocol::Nats => greet_nats(&mut socket, login, "").await?,
+            Protocol::WebSocket => {
                 send(&mut socket, &self.sender.upgrade(path)).await?;
                 // A client that is refused sends its frames all the same.
                 read_until(&mut socket, "\r\n\r\n").await?;

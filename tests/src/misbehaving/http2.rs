@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::Failure;
 use super::crowd::{Tally, drip};
-use super::doors::Socket;
+use super::listeners::Socket;
 use super::script::{Manner, Request};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -10,7 +10,7 @@ use liftbridge_kafka_codec::{Call, Frame, Records, RequestHeader, decode_respons
 use tokio::io::AsyncReadExt as _;
 
 use super::Failure;
-use super::doors::{Door, Doors, Login, Socket, send};
+use super::listeners::{Listeners, Login, Protocol, Socket, send};
 
 /// Later versions of `Fetch` and of `OffsetCommit` name topics by their ids.
 const VERSION_MAX: i16 = 11;
@@ -23,8 +23,8 @@ pub struct KafkaLink {
 
 impl KafkaLink {
     /// Connects, and logs in by PLAIN.
-    pub async fn open(doors: &Doors, login: Option<Login>) -> Result<Self, Failure> {
-        Self::over(doors.connect(Door::Kafka).await?, login).await
+    pub async fn open(listeners: &Listeners, login: Option<Login>) -> Result<Self, Failure> {
+        Self::over(listeners.connect(Protocol::Kafka).await?, login).await
     }
 
     pub(super) async fn over(socket: Socket, login: Option<Login>) -> Result<Self, Failure> {

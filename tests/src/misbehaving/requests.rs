@@ -1,4 +1,4 @@
-//! The requests of misbehaving clients, in the bytes of each door.
+//! The requests of misbehaving clients, in the bytes of each listener.
 
 use std::io::Write as _;
 
@@ -9,16 +9,16 @@ use liftbridge_kafka_codec::Call;
 use liftbridge_proto::v1;
 use prost::Message;
 
-use super::doors::{Door, HOST, Login};
 use super::kafka;
+use super::listeners::{HOST, Login, Protocol};
 use super::script::{Request, Scale};
 use super::site::{NOISE, QUEUE, WIDE};
 use crate::api::wire;
 
-/// A misbehaving client at one door.
+/// A misbehaving client at one listener.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
-    pub(super) door: Door,
+    pub(super) protocol: Protocol,
     pub(super) login: Option<Login>,
     /// The partition of [`WIDE`] that has the backlog.
     pub(super) partition: i32,
@@ -31,15 +31,15 @@ impl Sender {
     /// A publish that announces `announced` bytes, and has `sent` of them.
     pub(super) fn unfinished(&self, announced: usize, sent: usize) -> Request {
         let length = u32::try_from(announced).expect("a request is below 4 GiB").to_be_bytes();
-        let head = match self.door {
-            Door::Grpc => {
+        let head = match self.protocol {
+            Protocol::Grpc => {
                 return Request { body: [&[0][..], &length, &lines(sent)].concat().into(), ..self.call("Publish") };
             }
-            Door::Http1 | Door::Http2 => self.post(announced, &[]),
+            Protocol::Http1 | Protocol::Http2 => self.post(announced, &[]),
             // A text frame, with a mask of zeros.
-            Door::WebSocket => [&[0x81, 0xff, 0, 0, 0, 0][..], &length, &[0; 4]].concat().into(),
-            Door::Kafka => length.to_vec().into(),
-            Door::Nats => format!("PUB {NOISE} {announced}\r\n").into(),
+            Protocol::WebSocket => [&[0x81, 0xff, 0, 0, 0, 0][..], &length, &[0; 4]].concat().into(),
+            Protocol::Kafka => length.to_vec().into(),
+            Protocol::Nats => format!("PUB {NOISE} {announced}\r\n").into(),
         };
         Request { head, body: lines(sent).into(), ends: false }
     }
@@ -85,7 +85,7 @@ impl Sender {
 
     /// A take from the queue, which waits as long as it may.
     pub(super) fn take(&self) -> Request {
-        if self.door == Door::Grpc {
+        if self.protocol == Protocol::Grpc {
             let request = v1::TakeRequest { queue: QUEUE.to_owned(), limit: 1000, wait_ms: 60_000 };
             return self.call_at("/liftbridge.v1.Queues/Take", &request.encode_to_vec());
         }
@@ -123,7 +123,7 @@ impl Sender {
     fn head(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> Bytes {
         let basic = self.login.map(Login::basic);
         let headers = headers.iter().copied().chain(basic.as_deref().map(|basic| ("authorization", basic)));
-        if !self.door.is_http2() {
+        if !self.protocol.is_http2() {
             let lines: String = headers.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
             return format!("{method} {path} HTTP/1.1\r\nhost: {HOST}\r\n{lines}\r\n").into();
         }

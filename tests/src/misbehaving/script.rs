@@ -1,4 +1,4 @@
-//! What the misbehaving clients at one door do, as data.
+//! What the misbehaving clients at one listener do, as data.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::site::WIDE;
 
 const MIB: usize = 1024 * 1024;
 
-/// How much the misbehaving clients do at each door.
+/// How much the misbehaving clients do at each listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
     /// More connections than a listener takes.

@@ -12,7 +12,7 @@ use liftbridge_proto::v1::links_client::LinksClient;
 
 use super::Failure;
 use super::crowd::Crowd;
-use super::doors::{Doors, Login};
+use super::listeners::{Listeners, Login};
 use super::requests::lines;
 use super::schemas::{self, CHOICES, INVOICES, NULLS, NULLS_QUEUE};
 use super::script::Scale;
@@ -100,7 +100,7 @@ impl Role {
 }
 
 /// These options with Kafka's listener and the NATS endpoint.
-pub fn with_all_doors(options: Options) -> Options {
+pub fn with_all_listeners(options: Options) -> Options {
     let lines = ["kafka.listen: 127.0.0.1:0", "nats.embedded: true", "nats.listen: 127.0.0.1:0"];
     lines.into_iter().fold(options, Options::with_config)
 }
@@ -108,7 +108,7 @@ pub fn with_all_doors(options: Options) -> Options {
 /// Servers that are ready for the table. All clients use the one that leads the well-behaved user's stream.
 #[derive(Debug)]
 pub struct Site {
-    pub(super) doors: Doors,
+    pub(super) listeners: Listeners,
     /// The login of the well-behaved user.
     pub(super) login: Option<Login>,
     /// A partition of [`WIDE`] that the same server leads. It has the backlog.
@@ -127,7 +127,7 @@ impl Site {
         mode: Mode,
         scale: Scale,
     ) -> Result<Self, Failure> {
-        let mut client = Client::new(Doors::of(servers[0], authority).channel().await?);
+        let mut client = Client::new(Listeners::of(servers[0], authority).channel().await?);
         let replication_factor = i32::try_from(servers.len())?;
         for name in [WIDE, ORDERS, CHAT, NULLS, CHOICES, INVOICES, NEWS] {
             let partitions = if name == WIDE { WIDE_PARTITIONS } else { 1 };
@@ -143,9 +143,9 @@ impl Site {
         let partition = led.max().ok_or("one server leads no partition")?;
         let port = told.brokers.iter().find(|broker| broker.id == *leader).ok_or("the leader is missing")?.port;
         let server = servers.iter().find(|it| i32::from(it.grpc.port()) == port).ok_or("the leader is unknown")?;
-        let doors = Doors::of(server, authority);
+        let listeners = Listeners::of(server, authority);
 
-        let mut client = Client::new(doors.channel().await?);
+        let mut client = Client::new(listeners.channel().await?);
         while api::metadata(&mut client).await?.stream_metadata.iter().all(|stream| stream.name != NEWS) {
             next_check().await;
         }
@@ -154,16 +154,16 @@ impl Site {
         for _ in 0..scale.backlog_bytes / BACKLOG_MESSAGE_BYTES {
             within("an ack", client.publish(message.clone())).await?;
         }
-        schemas::prepare(doors.channel().await?, scale).await?;
+        schemas::prepare(listeners.channel().await?, scale).await?;
         create_queue(server, QUEUE, WIDE).await?;
         create_queue(server, NULLS_QUEUE, NULLS).await?;
         let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], known_version: 0 };
-        let source = LinksClient::new(doors.channel().await?).describe(all_streams).await?.into_inner();
+        let source = LinksClient::new(listeners.channel().await?).describe(all_streams).await?.into_inner();
         if mode == Mode::Enforce {
             enforce(server).await?;
         }
         let processes = servers.iter().map(|server| server.process_id()).collect();
-        Ok(Self { doors, login: (mode == Mode::Enforce).then_some(ADA), partition, scale, source, processes })
+        Ok(Self { listeners, login: (mode == Mode::Enforce).then_some(ADA), partition, scale, source, processes })
     }
 
     /// The most resident memory that one of the servers had since the last call.

@@ -7,8 +7,8 @@ mod transactions;
 
 use liftbridge_kafka_codec::messages::{api_versions, describe_configs, metadata};
 
-use super::doors::Door::{self, Grpc, Http1, Http2, Kafka, Nats, WebSocket};
 use super::kafka::fetch_from;
+use super::listeners::Protocol::{self, Grpc, Http1, Http2, Kafka, Nats, WebSocket};
 use super::requests::{Sender, lines, messages_path, of_kafka, raw};
 use super::script::{Manner, Opening, Request, Script};
 use super::site::{BACKLOG_MESSAGE_BYTES, NOISE, WIDE, WIDE_PARTITIONS};
@@ -16,7 +16,7 @@ use crate::api::wire::StartPosition;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
-/// A request of this size counts as small at every door.
+/// A request of this size counts as small at every listener.
 const SMALL_BYTES: usize = 15 * KIB;
 /// A body that the HTTP API still checks as a whole.
 const BODY_BYTES: usize = 15 * MIB;
@@ -30,8 +30,8 @@ const HTTP_STREAMS_MAX: usize = 128;
 pub struct Row {
     /// What the clients do.
     pub name: &'static str,
-    /// The doors at which that is possible.
-    pub doors: &'static [Door],
+    /// The listeners at which that is possible.
+    pub protocols: &'static [Protocol],
     /// Whether the clients hold subscriptions, for which a server may take more memory.
     pub subscribes: bool,
     /// What a server computes for the clients.
@@ -62,8 +62,8 @@ pub enum Tier {
 }
 
 impl Row {
-    const fn new(name: &'static str, doors: &'static [Door], script: fn(&Sender) -> Script) -> Self {
-        Self { name, doors, subscribes: false, work: Work::Plain, tier: Tier::Quick, script }
+    const fn new(name: &'static str, protocols: &'static [Protocol], script: fn(&Sender) -> Script) -> Self {
+        Self { name, protocols, subscribes: false, work: Work::Plain, tier: Tier::Quick, script }
     }
 
     const fn causing(self, work: Work) -> Self {
@@ -82,18 +82,18 @@ impl Row {
 /// All ways to misbehave.
 pub const ROWS: &[Row] = &[
     Row::new("silent connections", &[Grpc, Http1, Kafka, Nats], silent),
-    Row::new("idle connections", Door::ALL, idle),
-    Row::new("lengths without bytes", Door::ALL, lengths_without_bytes),
-    Row::new("stalled large requests", Door::ALL, stalled_large),
-    Row::new("stalled small requests", Door::ALL, stalled_small),
+    Row::new("idle connections", Protocol::ALL, idle),
+    Row::new("lengths without bytes", Protocol::ALL, lengths_without_bytes),
+    Row::new("stalled large requests", Protocol::ALL, stalled_large),
+    Row::new("stalled small requests", Protocol::ALL, stalled_small),
     Row::new("calls without bodies", &[Grpc, Http2], without_bodies),
     Row::new("stalled compressed bodies", &[Http1, Http2], stalled_compressed),
-    Row::new("slow senders", Door::ALL, slow),
+    Row::new("slow senders", Protocol::ALL, slow),
     Row::new("repeated names", &[Grpc, Kafka], repeated_names),
     Row::new("many empty fields", &[Grpc], empty_fields),
     Row::new("unread large answers", &[Grpc, Kafka], large_answers),
-    Row::new("unread small answers", Door::ALL, small_answers),
-    Row::new("unread messages", Door::ALL, unread_messages).subscribing(),
+    Row::new("unread small answers", Protocol::ALL, small_answers),
+    Row::new("unread messages", Protocol::ALL, unread_messages).subscribing(),
     Row::new("waiting reads", &[Http1, Http2, Kafka], waiting_reads).subscribing(),
     Row::new("unread takes from a queue", &[Grpc, Http1, Http2], unread_takes).subscribing(),
     Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats], subscriptions).subscribing(),
@@ -112,14 +112,14 @@ pub const ROWS: &[Row] = &[
     Row::new("searches in the console", &[Http1, Http2], schemas::searches).causing(Work::WithSchemas),
 ];
 
-/// Every other connection sends one byte, with which a request can begin at each door.
+/// Every other connection sends one byte, with which a request can begin at each listener.
 fn silent(sender: &Sender) -> Script {
     Script { opening: Opening::Nothing, ..Script::new(sender.scale.connections_beyond_limit, [raw(""), raw("P")]) }
 }
 
 /// The connections log in, which takes one request in gRPC and HTTP.
 fn idle(sender: &Sender) -> Script {
-    let request = match sender.door {
+    let request = match sender.protocol {
         Grpc => sender.metadata(vec!["missing".to_owned()]),
         Http1 | Http2 => sender.read("partition=0&from=new", "application/json"),
         WebSocket | Kafka | Nats => raw(""),
@@ -128,12 +128,13 @@ fn idle(sender: &Sender) -> Script {
 }
 
 fn lengths_without_bytes(sender: &Sender) -> Script {
-    let requests: Vec<Request> = large_sizes(sender.door).iter().map(|bytes| sender.unfinished(*bytes, 0)).collect();
+    let requests: Vec<Request> =
+        large_sizes(sender.protocol).iter().map(|bytes| sender.unfinished(*bytes, 0)).collect();
     Script { repeats: streams(sender, 16), ..Script::new(sender.scale.connections, requests) }
 }
 
 fn stalled_large(sender: &Sender) -> Script {
-    let sizes = large_sizes(sender.door);
+    let sizes = large_sizes(sender.protocol);
     let requests: Vec<Request> = sizes.iter().map(|bytes| sender.unfinished(*bytes, bytes - 1)).collect();
     let count = (sender.scale.bytes * sizes.len()).div_ceil(sizes.iter().sum());
     spread(sender, requests, count.max(sizes.len()))
@@ -145,7 +146,7 @@ fn stalled_small(sender: &Sender) -> Script {
 }
 
 fn without_bodies(sender: &Sender) -> Script {
-    let requests = match sender.door {
+    let requests = match sender.protocol {
         Grpc => ["Publish", "PublishAsync", "Subscribe", "FetchMetadata"].map(|method| sender.call(method)).to_vec(),
         _ => vec![sender.unfinished(1, 0)],
     };
@@ -163,7 +164,7 @@ fn slow(sender: &Sender) -> Script {
 
 fn repeated_names(sender: &Sender) -> Script {
     let names = vec![WIDE.to_owned(); sender.scale.names];
-    let requests = match sender.door {
+    let requests = match sender.protocol {
         Grpc => vec![sender.metadata(names)],
         _ => {
             let resource_name = WIDE.to_owned();
@@ -188,16 +189,16 @@ fn empty_fields(sender: &Sender) -> Script {
 /// Some connections ask for all streams, again and again. The others name many streams that do not exist.
 fn large_answers(sender: &Sender) -> Script {
     let missing = (0..sender.scale.names / 100).map(|number| format!("s{number}")).collect();
-    let requests = match sender.door {
+    let requests = match sender.protocol {
         Grpc => [sender.metadata(Vec::new()), sender.metadata(missing)],
         _ => [kafka_metadata(None), kafka_metadata(Some(missing))],
     };
     Script::new(FEW, requests).in_all(sender.scale.calls / 32).deaf()
 }
 
-/// Requests that need no right, where the door has some.
+/// Requests that need no right, where the listener has some.
 fn small_answers(sender: &Sender) -> Script {
-    let request = match sender.door {
+    let request = match sender.protocol {
         Grpc => sender.metadata(vec!["missing".to_owned()]),
         Http1 | Http2 => sender.get("/openapi.json", &[]),
         // A ping with the longest payload.
@@ -214,7 +215,7 @@ fn small_answers(sender: &Sender) -> Script {
 
 fn unread_messages(sender: &Sender) -> Script {
     let (connections, all) = (sender.scale.connections, format!("partition={}&from=earliest", sender.partition));
-    let script = match sender.door {
+    let script = match sender.protocol {
         Grpc => Script::new(FEW, [sender.subscribe(StartPosition::Earliest)]).in_all(sender.scale.bytes / MIB),
         Http1 | Http2 => {
             let forms = ["application/json", "application/x-ndjson", "text/event-stream"];
@@ -239,7 +240,7 @@ fn unread_messages(sender: &Sender) -> Script {
 }
 
 fn waiting_reads(sender: &Sender) -> Script {
-    match sender.door {
+    match sender.protocol {
         Kafka => {
             let end = sender.scale.backlog_bytes / BACKLOG_MESSAGE_BYTES;
             let request = fetch_from(WIDE, sender.partition, end as i64, 1);
@@ -258,7 +259,7 @@ fn unread_takes(sender: &Sender) -> Script {
 fn subscriptions(sender: &Sender) -> Script {
     let count = sender.scale.subscriptions;
     let reads = count.div_ceil(WIDE_PARTITIONS.unsigned_abs() as usize);
-    match sender.door {
+    match sender.protocol {
         Grpc => spread(sender, vec![sender.subscribe(StartPosition::NewOnly)], count),
         WebSocket => Script {
             opening: Opening::Complete(messages_path(WIDE, "from=new")),
@@ -272,9 +273,9 @@ fn subscriptions(sender: &Sender) -> Script {
     }
 }
 
-/// The sizes of large requests that a door takes. Kafka's first size is the largest before a login.
-fn large_sizes(door: Door) -> &'static [usize] {
-    match door {
+/// The sizes of large requests that a listener takes. Kafka's first size is the largest before a login.
+fn large_sizes(protocol: Protocol) -> &'static [usize] {
+    match protocol {
         Grpc => &[4 * MIB],
         Http1 | Http2 => &[BODY_BYTES],
         WebSocket | Nats => &[1_000_000],
@@ -284,7 +285,7 @@ fn large_sizes(door: Door) -> &'static [usize] {
 
 /// Has up to `count` requests under way at the same time. Without HTTP/2, each needs a connection.
 fn spread(sender: &Sender, requests: Vec<Request>, count: usize) -> Script {
-    match sender.door {
+    match sender.protocol {
         Grpc => Script::new(FEW, requests).in_all(count),
         Http2 => {
             let connections = count.div_ceil(HTTP_STREAMS_MAX).clamp(FEW, sender.scale.connections);
@@ -296,7 +297,7 @@ fn spread(sender: &Sender, requests: Vec<Request>, count: usize) -> Script {
 
 /// How many unfinished requests one connection can have, up to `wanted`.
 fn streams(sender: &Sender, wanted: usize) -> usize {
-    if sender.door.is_http2() { wanted } else { 1 }
+    if sender.protocol.is_http2() { wanted } else { 1 }
 }
 
 fn kafka_metadata(names: Option<Vec<String>>) -> Request {

@@ -1,4 +1,4 @@
-//! The well-behaved user. It publishes a message and reads it back, at every door. It repeats no request, so each
+//! The well-behaved user. It publishes a message and reads it back, at every listener. It repeats no request, so each
 //! refusal and each closed connection is a failure.
 
 mod grpc;
@@ -14,8 +14,8 @@ use liftbridge_commitlog::kafka::KafkaBatch;
 use tokio::time::timeout;
 
 use super::Failure;
-use super::doors::Door;
 use super::kafka::{KafkaLink, fetch_from};
+use super::listeners::Protocol;
 use super::site::{ORDERS, Site};
 use grpc::GrpcLink;
 pub use http::HttpLink;
@@ -24,13 +24,13 @@ use websocket::WebSocketLink;
 
 /// The size of a small message.
 pub const SMALL_BYTES: usize = 256;
-/// The size of a message that no door counts as small.
+/// The size of a message that no listener counts as small.
 pub const LARGER_BYTES: usize = 200_000;
 /// A request that takes longer has failed. This is less than any deadline of the server, so a request fails if it has
 /// to wait until the server drops a misbehaving client.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// A user with one connection to each door. A connection is made when it is first needed, and after a failure.
+/// A user with one connection to each listener. A connection is made when it is first needed, and after a failure.
 pub struct User<'a> {
     site: &'a Site,
     links: Vec<Option<Link>>,
@@ -50,21 +50,21 @@ enum Link {
 impl<'a> User<'a> {
     /// A user without connections.
     pub fn new(site: &'a Site) -> Self {
-        Self { site, links: Door::ALL.iter().map(|_| None).collect(), schemas_link: None, message_count: 0 }
+        Self { site, links: Protocol::ALL.iter().map(|_| None).collect(), schemas_link: None, message_count: 0 }
     }
 
-    /// Publishes and reads a message of this size at all doors at the same time. Returns for each door how long that
-    /// took, or what failed.
+    /// Publishes and reads a message of this size at all listeners at the same time. Returns for each listener how long
+    /// that took, or what failed.
     pub async fn visit(&mut self, bytes: usize) -> Vec<Result<Duration, String>> {
         self.message_count += 1;
         let (site, number) = (self.site, self.message_count);
-        let visits = Door::ALL.iter().zip(&mut self.links).map(|(door, link)| async move {
-            let mut value = format!("{door:?} {number} ");
+        let visits = Protocol::ALL.iter().zip(&mut self.links).map(|(protocol, link)| async move {
+            let mut value = format!("{protocol:?} {number} ");
             value += &"x".repeat(bytes - value.len());
             let connection = if link.is_some() { "an old" } else { "a new" };
-            let what = format!("a publish and a read of {bytes} bytes on {connection} connection at {door:?}");
+            let what = format!("a publish and a read of {bytes} bytes on {connection} connection at {protocol:?}");
             let start = Instant::now();
-            match timeout(REQUEST_TIME_MAX, exchange(site, *door, link, &value)).await {
+            match timeout(REQUEST_TIME_MAX, exchange(site, *protocol, link, &value)).await {
                 Ok(Ok(())) => Ok(start.elapsed()),
                 Ok(Err(error)) => Err(format!("{what} failed: {error:?}")),
                 Err(_) => Err(format!("{what} did not happen within {REQUEST_TIME_MAX:?}")),
@@ -79,7 +79,7 @@ impl<'a> User<'a> {
         let requests = async {
             let mut link = match self.schemas_link.take() {
                 Some(link) => link,
-                None => HttpLink::open(&self.site.doors, Door::Http1, self.site.login).await?,
+                None => HttpLink::open(&self.site.listeners, Protocol::Http1, self.site.login).await?,
             };
             link.exchange_invoice(self.message_count).await?;
             self.schemas_link = Some(link);
@@ -94,10 +94,10 @@ impl<'a> User<'a> {
 }
 
 /// Leaves the connection in `kept` only if all went well.
-async fn exchange(site: &Site, door: Door, kept: &mut Option<Link>, value: &str) -> Result<(), Failure> {
+async fn exchange(site: &Site, protocol: Protocol, kept: &mut Option<Link>, value: &str) -> Result<(), Failure> {
     let mut link = match kept.take() {
         Some(link) => link,
-        None => open(site, door).await?,
+        None => open(site, protocol).await?,
     };
     let read = match &mut link {
         Link::Grpc(link) => link.exchange(value).await?,
@@ -113,14 +113,14 @@ async fn exchange(site: &Site, door: Door, kept: &mut Option<Link>, value: &str)
     Ok(())
 }
 
-async fn open(site: &Site, door: Door) -> Result<Link, Failure> {
-    let (doors, login) = (&site.doors, site.login);
-    Ok(match door {
-        Door::Grpc => Link::Grpc(GrpcLink::open(doors, login).await?),
-        Door::Http1 | Door::Http2 => Link::Http(HttpLink::open(doors, door, login).await?),
-        Door::WebSocket => Link::WebSocket(Box::new(WebSocketLink::open(doors, login).await?)),
-        Door::Kafka => Link::Kafka(KafkaLink::open(doors, login).await?),
-        Door::Nats => Link::Nats(NatsLink::open(doors, login).await?),
+async fn open(site: &Site, protocol: Protocol) -> Result<Link, Failure> {
+    let (listeners, login) = (&site.listeners, site.login);
+    Ok(match protocol {
+        Protocol::Grpc => Link::Grpc(GrpcLink::open(listeners, login).await?),
+        Protocol::Http1 | Protocol::Http2 => Link::Http(HttpLink::open(listeners, protocol, login).await?),
+        Protocol::WebSocket => Link::WebSocket(Box::new(WebSocketLink::open(listeners, login).await?)),
+        Protocol::Kafka => Link::Kafka(KafkaLink::open(listeners, login).await?),
+        Protocol::Nats => Link::Nats(NatsLink::open(listeners, login).await?),
     })
 }
 

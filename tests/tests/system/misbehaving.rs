@@ -1,16 +1,17 @@
-//! One client cannot hurt the others. Each row of a table of misbehaving clients runs against all doors of a server,
-//! beside a user who has no failed request. The server stays below the bound on memory that the manual states, and
-//! does not fill its log. Where a login is needed, clients without one and another user misbehave at the same time.
+//! One client cannot hurt the others. Each row of a table of misbehaving clients runs against all listeners of a
+//! server, beside a user who has no failed request. The server stays below the bound on memory that the manual states,
+//! and does not fill its log. Where a login is needed, clients without one and another user misbehave at the same time.
 //!
 //! The full form takes minutes: `cargo test --release --workspace --test system misbehaving -- --ignored --nocapture`.
-//! `MISBEHAVING=stalled,Kafka,Stranger` runs only the rows with these words, at these doors and in these roles.
+//! `MISBEHAVING=stalled,Kafka,Stranger` runs only the rows with these words, at these listeners and in these roles.
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use liftbridge_tests::cluster::{Cluster, Member};
 use liftbridge_tests::misbehaving::{
-    Crowd, Door, LARGER_BYTES, Mode, ROWS, Role, Row, SMALL_BYTES, Scale, Site, Tier, User, Work, with_all_doors,
+    Crowd, LARGER_BYTES, Mode, Protocol, ROWS, Role, Row, SMALL_BYTES, Scale, Site, Tier, User, Work,
+    with_all_listeners,
 };
 use liftbridge_tests::server::{Options, Server};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -113,7 +114,7 @@ fn assert_no_faults(faults: &[String]) {
 /// Runs the table against new servers.
 async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     let folder = TempDir::new().unwrap();
-    let mut options = with_all_doors(Options::default());
+    let mut options = with_all_listeners(Options::default());
     if form.has_small_limits {
         options.config.extend(SIZE_SETTINGS.iter().map(|it| format!("{}: {}MiB", it.name, it.small_mib)));
         options.config.extend(SMALL_COUNTS.map(str::to_owned));
@@ -132,12 +133,12 @@ async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     // The allocator keeps freed memory. So the rows with the highest bound come last, where they count for no other.
     rows.sort_by_key(|row| row.subscribes);
     for row in rows {
-        let (doors, roles) = (chosen(&choice.doors, row.doors), chosen(&choice.roles, mode.roles()));
-        if doors.is_empty() || roles.is_empty() || chosen(&choice.rows, &[row.name]).is_empty() {
+        let (protocols, roles) = (chosen(&choice.protocols, row.protocols), chosen(&choice.roles, mode.roles()));
+        if protocols.is_empty() || roles.is_empty() || chosen(&choice.rows, &[row.name]).is_empty() {
             continue;
         }
         let (start, logged_before) = (Instant::now(), logs(&servers));
-        let crowd = Crowd::start(&site, row, &doors, &roles);
+        let crowd = Crowd::start(&site, row, &protocols, &roles);
         let mut found = visit(&mut user, &[SMALL_BYTES]).await;
         while !site.comes_to_rest(Some(&crowd), VISIT_INTERVAL).await && start.elapsed() < form.row_time_max {
             found.extend(visit(&mut user, SIZES).await);
@@ -170,7 +171,7 @@ fn logs(servers: &[&Server]) -> Vec<String> {
     servers.iter().map(|server| server.stderr().so_far()).collect()
 }
 
-/// The failures of a message of each size at every door, and of a message with a schema.
+/// The failures of a message of each size at every listener, and of a message with a schema.
 async fn visit(user: &mut User<'_>, sizes: &[usize]) -> Vec<String> {
     let mut failures = Vec::new();
     for bytes in sizes {
@@ -203,7 +204,7 @@ fn memory_bound(form: &Form, row: &Row, connections: usize) -> u64 {
         + part("192 MiB for each thread for costly work", costly_threads * 192 * MIB)
         + part("256 MiB for compiled schemas", for_schemas)
         + part("4 × 16 MiB", 4 * 16 * MIB)
-        + part("256 KiB for each connection", (connections + 2 * Door::ALL.len()) as u64 * 256 * KIB)
+        + part("256 KiB for each connection", (connections + 2 * Protocol::ALL.len()) as u64 * 256 * KIB)
         + part("128 KiB for each subscription", subscriptions * 128 * KIB)
         + part("with the NATS endpoint", for_nats)
         + part("the server itself: 128 MiB", 128 * MIB)
@@ -227,7 +228,7 @@ fn add_certificate(folder: &TempDir, options: &mut Options) -> String {
 /// The part of the table that runs. An empty list chooses all.
 #[derive(Default)]
 struct Choice {
-    doors: Vec<Door>,
+    protocols: Vec<Protocol>,
     roles: Vec<Role>,
     rows: Vec<&'static str>,
 }
@@ -236,12 +237,12 @@ impl Choice {
     fn of_environment() -> Self {
         let mut choice = Self::default();
         for word in std::env::var("MISBEHAVING").unwrap_or_default().split_terminator(',') {
-            let count = |choice: &Self| choice.doors.len() + choice.roles.len() + choice.rows.len();
+            let count = |choice: &Self| choice.protocols.len() + choice.roles.len() + choice.rows.len();
             let (before, roles) = (count(&choice), [Mode::Enforce.roles(), Mode::Open.roles()].concat());
-            choice.doors.extend(Door::ALL.iter().filter(|door| format!("{door:?}") == word));
+            choice.protocols.extend(Protocol::ALL.iter().filter(|protocol| format!("{protocol:?}") == word));
             choice.roles.extend(roles.iter().filter(|role| format!("{role:?}") == word));
             choice.rows.extend(ROWS.iter().map(|row| row.name).filter(|name| name.contains(word)));
-            assert!(count(&choice) > before, "`{word}` in MISBEHAVING names no door, role or row");
+            assert!(count(&choice) > before, "`{word}` in MISBEHAVING names no listener, role or row");
         }
         choice
     }

@@ -1,4 +1,4 @@
-//! NATS as a front door: what NATS clients publish is stored, and they hear what is published through the API.
+//! The NATS side of a server: what NATS clients publish is stored, and they hear what is published through the API.
 //!
 //! The cases in `cases` know only an address that serves NATS: that of a NATS server or of the embedded endpoint.
 

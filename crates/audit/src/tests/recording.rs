@@ -17,7 +17,7 @@ use crate::{Actor, AuditConfig, AuditLog, Class, Enabled, Event, to_ocsf};
 
 fn actor(name: &str, port: u16) -> Actor {
     let (identity, from) = (Identity::new(Source::Certificate, name), Some(([10, 0, 0, 7], port).into()));
-    Actor { identity, from, door: "grpc", tls: true }
+    Actor { identity, from, protocol: "grpc", tls: true }
 }
 
 fn start(directory: &Path) -> AuditLog {
@@ -237,7 +237,7 @@ proptest! {
     #[test]
     fn any_texts_give_one_short_line_without_control_characters(piece in "(?s).{1,4}|[\\x00-\\x1f\"\\\\]{1,3}") {
         let (text, word) = (piece.repeat(3000), "w".repeat(100).leak());
-        let (actor, some) = (Actor { door: word, ..actor(&text, 65535) }, Some(text.as_str()));
+        let (actor, some) = (Actor { protocol: word, ..actor(&text, 65535) }, Some(text.as_str()));
         let event = Event {
             class: Class::Change, call: word, actor: Some(&actor), on: Some(Resource::subject(&text)), outcome: word,
             reason: some, rule: some, before: some, after: some, token_id: some,

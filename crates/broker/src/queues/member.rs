@@ -1,4 +1,4 @@
-//! A member of a queue at one leader. Each door has one for each call or session.
+//! A member of a queue at one leader. Each listener has one for each call or session.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -47,7 +47,7 @@ impl QueueCalls<'_> {
         self.join_as(queue, request.owner(), name, Interest::StreamsAt(queue.version), true)
     }
 
-    /// The same for a share consumer, whose door checks the right to each partition that it
+    /// The same for a share consumer, whose listener checks the right to each partition that it
     /// [asks for](QueueMember::read_only).
     ///
     /// # Errors

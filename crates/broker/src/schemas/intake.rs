@@ -1,6 +1,6 @@
 //! Checks messages against the schemas of their stream, on the server that has their client.
 //!
-//! A partition gets only what is [`Checked`], so no door can miss the check. It comes before any other receiver.
+//! A partition gets only what is [`Checked`], so no listener can miss the check. It comes before any other receiver.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -100,7 +100,7 @@ pub struct Intake {
 }
 
 impl SchemaCalls<'_> {
-    /// Lets a door find bad messages before it publishes any. `None` if the stream has no checks.
+    /// Lets a listener find bad messages before it publishes any. `None` if the stream has no checks.
     pub fn rehearsal(self, stream: &StreamOutline, client: &Owner) -> Option<Intake> {
         let intake = Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))?;
         Some(Intake { is_rehearsal: true, ..intake })

@@ -28,7 +28,7 @@ pub(crate) struct AuthScript {
 }
 
 impl MockBroker {
-    pub(super) fn doorman(&self) -> InterceptorLayer<impl Interceptor + Clone + use<>> {
+    pub(super) fn listenerman(&self) -> InterceptorLayer<impl Interceptor + Clone + use<>> {
         let broker = self.clone();
         InterceptorLayer::new(move |request: Request<()>| {
             let header = |name| Some(request.metadata().get(name)?.to_str().unwrap().to_owned());

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{Arrival, Caller, Credentials, Door, GateConfig, Need, RefusalKind, Transport, Visitor};
+use crate::{Arrival, Caller, Credentials, GateConfig, Need, Protocol, RefusalKind, Transport, Visitor};
 
 const REVOCATION_TIME: Duration = Duration::from_secs(10);
 const READ: Need<'_> = Need::on(Action::Subscribe, "orders");
@@ -46,7 +46,7 @@ fn user(group: &str, version: u64) -> Found {
 }
 
 fn visitor(gate: &Gate) -> Visitor {
-    gate.visit(Arrival { door: Door::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) })
+    gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) })
 }
 
 fn password() -> Credentials {

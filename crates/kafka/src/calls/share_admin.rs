@@ -77,7 +77,7 @@ async fn offsets_of(
     Ok(asked.unwrap_or_else(all).into_iter().map(topic).collect())
 }
 
-/// The queue of a share group that has no members through any door. `None` if the group does not exist.
+/// The queue of a share group that has no members through any listener. `None` if the group does not exist.
 async fn empty_group(client: &Client, group: &str) -> Result<Option<Arc<Queue>>, Failure> {
     let Some(queue) = find(client, group).await? else { return Ok(None) };
     if client.context.share_groups.members.lock().group(group, Instant::now()).is_some() {

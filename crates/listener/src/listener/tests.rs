@@ -38,7 +38,7 @@ impl Fixture {
     async fn start(connections_max: usize, tls: Option<Arc<Tls>>) -> Self {
         let config = ListenerConfig {
             name: "test",
-            protocol: Protocol::Http2,
+            flavor: HttpFlavor::Http2,
             entrance: Entrance::by_address(
                 liftbridge_pool::Purpose { label: "test", refusal: "full" },
                 connections_max,

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use liftbridge_gate::{Arrival, Door, Transport, Visitor};
+use liftbridge_gate::{Arrival, Protocol, Transport, Visitor};
 use liftbridge_pool::{Entrance, Place, Pool};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -131,7 +131,7 @@ impl Reception {
     }
 
     fn visit(&self, place: Place, transport: Transport<'_>) -> Visitor {
-        self.session.gate.visit_at(Some(place), Arrival { door: Door::Nats, transport })
+        self.session.gate.visit_at(Some(place), Arrival { protocol: Protocol::Nats, transport })
     }
 
     /// Sends the INFO to a client. Returns `false` if the client does not read it.

@@ -10,7 +10,7 @@ use super::*;
 use crate::endpoint::testing::users;
 use crate::testing::open_gate;
 use crate::{Forbidden, Intake, Published, Sender, Waiting};
-use liftbridge_gate::{DoorLimits, GateConfig};
+use liftbridge_gate::{GateConfig, ListenerLimits};
 
 /// The timeout for each step. Nothing in a test takes this long.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -302,7 +302,7 @@ async fn a_client_that_does_not_read_is_cut_off() {
 #[tokio::test]
 async fn half_sent_messages_take_no_more_than_their_part_of_memory() {
     const BYTES: usize = 1024 * 1024;
-    let limits = DoorLimits { request_bytes: 0, request_time: Duration::from_secs(1), ..DoorLimits::default() };
+    let limits = ListenerLimits { request_bytes: 0, request_time: Duration::from_secs(1), ..ListenerLimits::default() };
     let gate = Gate::new(GateConfig { limits, ..GateConfig::default() });
     let broker = crate::testing::broker_with_orders(BYTES).await;
     gate.attach(&broker, liftbridge_audit::AuditLog::off());

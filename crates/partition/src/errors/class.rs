@@ -1,6 +1,6 @@
 //! What a program needs to know about an error. The text is for people, and is free to change.
 //!
-//! Each error type has one table of its classes. A door gives each kind a code, and lists only the exceptions that
+//! Each error type has one table of its classes. A listener gives each kind a code, and lists only the exceptions that
 //! its clients need.
 
 use std::fmt::Display;

@@ -1,4 +1,4 @@
-//! The one rule of what readers see, at every door and from every tier: how far they may read, and which of the
+//! The one rule of what readers see, at every listener and from every tier: how far they may read, and which of the
 //! records up to there are hidden.
 
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! What a stream accepts. Every check of a message or a batch is here, and no door can miss one: a partition checks
+//! What a stream accepts. Every check of a message or a batch is here, and no listener can miss one: a partition checks
 //! single messages itself, and takes only batches that its policy has made a [`CheckedBatch`].
 //!
 //! `content` has the rules for all messages. The other rules belong to one encoding. Schemas are the broker's matter,

@@ -1,4 +1,4 @@
-//! The spans of a partition. Every door publishes through it, so every door gets them.
+//! The spans of a partition. Every listener publishes through it, so every listener gets them.
 //!
 //! | span | parent | ends |
 //! |---|---|---|

@@ -246,7 +246,7 @@ impl ProducerTable {
         }
         let follows = match stamp.after {
             Some(after) => follows_passed_over || (after == last && stamp.sequence.is_after(last)),
-            // Kafka's door does not say which message a batch follows. A new epoch begins with sequence 0.
+            // Kafka's listener does not say which message a batch follows. A new epoch begins with sequence 0.
             None if is_kafka && stamp.epoch > newest.epoch => stamp.sequence == Sequence::ZERO,
             // A request names no message before sequence 0, also when the sequences begin again.
             None => stamp.epoch > newest.epoch || stamp.sequence == last.plus(1),

@@ -1,4 +1,4 @@
-//! What one client may learn of a registry. Each question applies its rights, so no door can forget them.
+//! What one client may learn of a registry. Each question applies its rights, so no listener can forget them.
 
 use std::fmt;
 use std::ops::Bound;

@@ -11,7 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use liftbridge_auth::TOKEN_ROOM_BYTES;
 use liftbridge_broker::ConnectionId;
-use liftbridge_gate::{Caller, Door, Gate, Visitor};
+use liftbridge_gate::{Caller, Gate, Protocol, Visitor};
 use liftbridge_listener::{CallExecutor, Connection, Hold, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve};
 use liftbridge_pool::Place;
 use liftbridge_proto::api::api_server::ApiServer;
@@ -144,7 +144,7 @@ impl Health {
 
 impl Serve for GrpcServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (visitor, valve) = (connection.visit(&self.gate, Door::Grpc), connection.valve());
+        let (visitor, valve) = (connection.visit(&self.gate, Protocol::Grpc), connection.valve());
         let memory = ConnectionMemory::new(visitor.clone());
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
         // Dropped when the connection ends.

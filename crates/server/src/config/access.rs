@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use liftbridge_audit::AuditConfig;
 use liftbridge_auth::{CertificateField, Identity, InvalidSuperuser, Password, Source, Superuser, UnknownField};
-use liftbridge_gate::DoorLimits;
+use liftbridge_gate::ListenerLimits;
 use liftbridge_policy_file::PolicyPaths;
 use liftbridge_types::duration_text;
 use liftbridge_user_stores::StoresConfig;
@@ -41,7 +41,7 @@ pub(crate) struct Access {
     pub(crate) scram_iterations: u32,
     pub(crate) allows_plaintext: bool,
     pub(crate) quota_burst: Duration,
-    pub(crate) limits: DoorLimits,
+    pub(crate) limits: ListenerLimits,
     pub(crate) are_metrics_open: bool,
     pub(crate) first_user: Option<(Arc<str>, Password)>,
     pub(crate) audit: AuditConfig,
@@ -100,7 +100,7 @@ impl Access {
             scram_iterations: settings.number("auth.scram.iterations").try_into().unwrap_or(u32::MAX),
             allows_plaintext: settings.flag("auth.plaintext"),
             quota_burst: time("quotas.burst", BURSTS)?,
-            limits: DoorLimits {
+            limits: ListenerLimits {
                 // One user must be able to send the largest message.
                 request_bytes: size("limits.requests.bytes").max(4 * size("clustering.replication.max.bytes")),
                 stranger_bytes: size("limits.strangers.bytes"),

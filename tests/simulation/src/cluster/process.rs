@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::{BrokerConfig, Probe, Shutdown, is_removal};
-use liftbridge_gate::{Arrival, Door, Gate, Transport};
+use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
 use liftbridge_kafka::KafkaListener;
 use liftbridge_links::port::Dialer;
 use liftbridge_links::{Links, LinksConfig};
@@ -40,7 +40,7 @@ pub(super) use reading::Given;
 /// How long a clean stop may take.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A stopping server waits until its publishers have their answers, as the doors do. It looks this often.
+/// A stopping server waits until its publishers have their answers, as the listeners do. It looks this often.
 const DRAINING: Duration = Duration::from_millis(100);
 
 /// The parameters of a process.
@@ -279,7 +279,7 @@ impl Parts {
         let unanswered = Arc::new(());
         let starting = async {
             start.finish().await.map_err(|error| error.to_string())?;
-            let visitor = gate.visit(Arrival { door: Door::Grpc, transport: Transport::Local });
+            let visitor = gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Local });
             let caller = visitor.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
             let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
             kafka.serve(&broker, gate.clone()).await;

@@ -6,14 +6,14 @@ use prost::Message as _;
 use serde_json::json;
 
 use super::{FEW, spread};
-use crate::misbehaving::doors::Door::{Grpc, Kafka};
+use crate::misbehaving::listeners::Protocol::{Grpc, Kafka};
 use crate::misbehaving::requests::{Sender, of_kafka};
 use crate::misbehaving::script::Script;
 use crate::misbehaving::site::{GROUP, QUEUE, WIDE, WIDE_PARTITIONS};
 
 /// For some of these lists, a server asks all other servers or all partitions.
 pub(super) fn lists(sender: &Sender) -> Script {
-    let requests = match sender.door {
+    let requests = match sender.protocol {
         Grpc => ["Admin/ListGroups", "Admin/ListKafkaGroups", "Queues/ListQueues", "Schemas/ListSubjects"]
             .map(|call| sender.call_at(&format!("/liftbridge.v1.{call}"), &[]))
             .to_vec(),
@@ -32,7 +32,7 @@ pub(super) fn lists(sender: &Sender) -> Script {
 
 /// A move by gRPC names each partition many times. A move by HTTP searches each partition for a time.
 pub(super) fn moves(sender: &Sender) -> Script {
-    if sender.door == Grpc {
+    if sender.protocol == Grpc {
         let partitions = (0..WIDE_PARTITIONS).cycle().take(sender.scale.names / 4);
         let moves = partitions.map(|partition| v1::KafkaMove { stream: WIDE.to_owned(), partition, offset: Some(0) });
         let request = v1::MoveKafkaGroupRequest { group: GROUP.to_owned(), moves: moves.collect() };

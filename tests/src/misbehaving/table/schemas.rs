@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::FEW;
 use crate::api;
-use crate::misbehaving::doors::Door::{Grpc, Kafka, Nats, WebSocket};
 use crate::misbehaving::kafka::KafkaLink;
+use crate::misbehaving::listeners::Protocol::{Grpc, Kafka, Nats, WebSocket};
 use crate::misbehaving::requests::{Sender, messages_path, raw};
 use crate::misbehaving::schemas::{CHOICES, NULLS, NULLS_QUEUE, costly_schema, costly_value, registration};
 use crate::misbehaving::script::{Opening, Request, Script};
@@ -14,7 +14,7 @@ use crate::misbehaving::site::WIDE;
 
 pub(super) fn compatibility_checks(sender: &Sender) -> Script {
     let schema = costly_schema(sender.scale);
-    let request = match sender.door {
+    let request = match sender.protocol {
         Grpc => {
             let request = registration(WIDE, "PROTOBUF", &schema);
             sender.call_at("/liftbridge.v1.Schemas/CheckSchema", &request.encode_to_vec())
@@ -29,7 +29,7 @@ pub(super) fn compatibility_checks(sender: &Sender) -> Script {
 
 pub(super) fn checked_publishes(sender: &Sender) -> Script {
     let value = costly_value(sender.scale);
-    let request = match sender.door {
+    let request = match sender.protocol {
         Grpc => sender.call_with("Publish", &api::publish(CHOICES, 0, &value)),
         Kafka => raw(KafkaLink::batch(CHOICES, value.as_bytes(), 1, -1)),
         Nats => raw(format!("PUB {CHOICES} {}\r\n{value}\r\n", value.len())),
@@ -40,7 +40,7 @@ pub(super) fn checked_publishes(sender: &Sender) -> Script {
 
 pub(super) fn decoded_reads(sender: &Sender) -> Script {
     let path = messages_path(NULLS, "from=earliest&values=decoded");
-    if sender.door == WebSocket {
+    if sender.protocol == WebSocket {
         return Script { opening: Opening::Complete(path), ..on_all_connections(sender, [raw("")]) }.deaf();
     }
     let forms = ["application/json", "application/x-ndjson", "text/event-stream"];

@@ -5,8 +5,8 @@ use liftbridge_proto::v1;
 use prost::Message as _;
 
 use super::FEW;
-use crate::misbehaving::doors::Door::Grpc;
 use crate::misbehaving::kafka::frame;
+use crate::misbehaving::listeners::Protocol::Grpc;
 use crate::misbehaving::requests::{Sender, of_kafka, raw};
 use crate::misbehaving::script::Script;
 
@@ -23,7 +23,7 @@ pub(super) fn costly_patterns(sender: &Sender) -> Script {
 /// Some connections open names of the greatest length. The others ask for lists of names, and do not read them.
 pub(super) fn many_names(sender: &Sender) -> Script {
     let name = |number: usize| format!("{number:01024}");
-    if sender.door == Grpc {
+    if sender.protocol == Grpc {
         let requests = (0..sender.scale.connections / 2).flat_map(|number| {
             let open = v1::OpenTransactionalRequest { name: name(number), timeout_ms: 0 };
             [

@@ -5,7 +5,7 @@ use tonic::Request;
 
 use crate::api::{self, Client};
 use crate::misbehaving::Failure;
-use crate::misbehaving::doors::{Doors, Login};
+use crate::misbehaving::listeners::{Listeners, Login};
 use crate::misbehaving::site::ORDERS;
 
 pub(super) struct GrpcLink {
@@ -14,8 +14,8 @@ pub(super) struct GrpcLink {
 }
 
 impl GrpcLink {
-    pub(super) async fn open(doors: &Doors, login: Option<Login>) -> Result<Self, Failure> {
-        Ok(Self { client: Client::new(doors.channel().await?), login })
+    pub(super) async fn open(listeners: &Listeners, login: Option<Login>) -> Result<Self, Failure> {
+        Ok(Self { client: Client::new(listeners.channel().await?), login })
     }
 
     /// Publishes a value, and returns what a subscription reads at its offset.

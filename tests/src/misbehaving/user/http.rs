@@ -8,7 +8,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 
 use crate::misbehaving::Failure;
-use crate::misbehaving::doors::{Door, Doors, HOST, Login};
+use crate::misbehaving::listeners::{HOST, Listeners, Login, Protocol};
 use crate::misbehaving::schemas::{INVOICE_SCHEMA, INVOICES};
 use crate::misbehaving::site::ORDERS;
 
@@ -24,10 +24,10 @@ enum Sender {
 }
 
 impl HttpLink {
-    /// Connects with the version of HTTP that `door` names.
-    pub async fn open(doors: &Doors, door: Door, login: Option<Login>) -> Result<Self, Failure> {
-        let socket = TokioIo::new(doors.connect(door).await?);
-        let sender = if door.is_http2() {
+    /// Connects with the version of HTTP that `protocol` names.
+    pub async fn open(listeners: &Listeners, protocol: Protocol, login: Option<Login>) -> Result<Self, Failure> {
+        let socket = TokioIo::new(listeners.connect(protocol).await?);
+        let sender = if protocol.is_http2() {
             let (sender, connection) = http2::handshake(TokioExecutor::new(), socket).await?;
             tokio::spawn(connection);
             Sender::Http2(sender)

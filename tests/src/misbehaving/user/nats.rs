@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
 use crate::misbehaving::Failure;
-use crate::misbehaving::doors::{Door, Doors, Login, Socket, greet_nats, send};
+use crate::misbehaving::listeners::{Listeners, Login, Protocol, Socket, greet_nats, send};
 use crate::misbehaving::site::NEWS;
 
 const INBOX: &str = "_INBOX.ada";
@@ -13,8 +13,8 @@ const HEADERS: &str = "NATS/1.0\r\nLiftbridge-Ack: all\r\n\r\n";
 pub(super) struct NatsLink(BufReader<Socket>);
 
 impl NatsLink {
-    pub(super) async fn open(doors: &Doors, login: Option<Login>) -> Result<Self, Failure> {
-        let mut socket = doors.connect(Door::Nats).await?;
+    pub(super) async fn open(listeners: &Listeners, login: Option<Login>) -> Result<Self, Failure> {
+        let mut socket = listeners.connect(Protocol::Nats).await?;
         greet_nats(&mut socket, login, &format!("SUB {NEWS} 1\r\nSUB {INBOX} 2\r\n")).await?;
         Ok(Self(BufReader::new(socket)))
     }

@@ -8,19 +8,19 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::misbehaving::Failure;
-use crate::misbehaving::doors::{Door, Doors, HOST, Login, Socket};
+use crate::misbehaving::listeners::{HOST, Listeners, Login, Protocol, Socket};
 use crate::misbehaving::site::CHAT;
 
 pub(super) struct WebSocketLink(WebSocketStream<Socket>);
 
 impl WebSocketLink {
     /// Returns when the subscription to new messages has begun.
-    pub(super) async fn open(doors: &Doors, login: Option<Login>) -> Result<Self, Failure> {
+    pub(super) async fn open(listeners: &Listeners, login: Option<Login>) -> Result<Self, Failure> {
         let mut request = format!("ws://{HOST}/v1/streams/{CHAT}/messages").into_client_request()?;
         if let Some(login) = login {
             request.headers_mut().insert("authorization", login.basic().parse()?);
         }
-        let mut link = Self(client_async(request, doors.connect(Door::WebSocket).await?).await?.0);
+        let mut link = Self(client_async(request, listeners.connect(Protocol::WebSocket).await?).await?.0);
         link.frame().await?;
         Ok(link)
     }

@@ -1,7 +1,7 @@
 //! Each way to move or delete a group leaves a record of the change.
 
 use liftbridge_kafka_codec::messages::{delete_groups, offset_delete};
-use liftbridge_tests::misbehaving::{Doors, KafkaLink, with_all_doors};
+use liftbridge_tests::misbehaving::{KafkaLink, Listeners, with_all_listeners};
 
 use super::*;
 
@@ -30,7 +30,7 @@ async fn move_to_end(teams: &Teams, group: &str, protocol: &str) {
 
 #[tokio::test]
 async fn http_and_the_command_line_record_the_new_positions() {
-    let teams = Teams::start_with(with_all_doors(enforcing())).await;
+    let teams = Teams::start_with(with_all_listeners(enforcing())).await;
     teams.publish("ada", "ada-in", "x").await.json(200);
     for protocol in ["kafka", "liftbridge"] {
         let group = format!("ada-{protocol}");
@@ -47,9 +47,9 @@ async fn http_and_the_command_line_record_the_new_positions() {
 
 #[tokio::test]
 async fn kafkas_deletions_are_recorded() {
-    let teams = Teams::start_with(with_all_doors(enforcing())).await;
+    let teams = Teams::start_with(with_all_listeners(enforcing())).await;
     teams.root.add(&["allow anonymous all group:ada-g", "allow anonymous read stream:ada-in"]).await;
-    let mut kafka = KafkaLink::open(&Doors::of(&teams.server, None), None).await.unwrap();
+    let mut kafka = KafkaLink::open(&Listeners::of(&teams.server, None), None).await.unwrap();
     move_to_end(&teams, "ada-g", "kafka").await;
     let topic = offset_delete::OffsetDeleteRequestTopic { name: "ada-in".into(), partitions: vec![Default::default()] };
     kafka.call(&offset_delete::Request { group_id: "ada-g".into(), topics: vec![topic] }).await.unwrap();

@@ -58,7 +58,7 @@ fn text(record: &Record) -> String {
         ("user", &record.user),
         ("by", &record.by),
         ("from", &record.from),
-        ("door", &record.door),
+        ("door", &record.protocol),
         ("on", &record.on),
         ("reason", &record.reason),
         ("rule", &record.rule),

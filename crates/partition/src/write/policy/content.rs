@@ -1,4 +1,4 @@
-//! The rules for every message of a client, at every door and in every encoding. A new check goes here.
+//! The rules for every message of a client, at every listener and in every encoding. A new check goes here.
 
 use liftbridge_commitlog::Content;
 use thiserror::Error;

@@ -11,7 +11,7 @@ fn policy(configs: &[(&str, &str)]) -> StreamPolicy {
 }
 
 #[test]
-fn a_stream_has_one_kind_of_writer_at_every_door() {
+fn a_stream_has_one_kind_of_writer_at_every_listener() {
     let (mirror, mount) = ((TopicConfigs::MIRROR, "true"), (TopicConfigs::INFLOW, "pinned"));
     let streams = [
         (policy(&[]), Writer::Client),

@@ -1,4 +1,4 @@
-//! The doors of a server, and connections to them.
+//! The listeners of a server, and connections to them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const PACKET_BYTES: u32 = 1400;
 /// A way into a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are those of the protocols")]
-pub enum Door {
+pub enum Protocol {
     Grpc,
     Http1,
     Http2,
@@ -35,8 +35,8 @@ pub enum Door {
     Nats,
 }
 
-impl Door {
-    /// Every door.
+impl Protocol {
+    /// Every listener.
     pub const ALL: &[Self] = &[Self::Grpc, Self::Http1, Self::Http2, Self::WebSocket, Self::Kafka, Self::Nats];
 
     pub(super) fn is_http2(self) -> bool {
@@ -67,7 +67,7 @@ pub(super) type Socket = Box<dyn Duplex>;
 
 /// The addresses of one server.
 #[derive(Clone, Debug)]
-pub struct Doors {
+pub struct Listeners {
     grpc: SocketAddr,
     http: SocketAddr,
     kafka: SocketAddr,
@@ -76,31 +76,31 @@ pub struct Doors {
     authority: Option<Arc<str>>,
 }
 
-impl Doors {
-    /// The doors of a server that has all of them.
+impl Listeners {
+    /// The listeners of a server that has all of them.
     pub fn of(server: &Server, authority: Option<&str>) -> Self {
         let (kafka, nats) = (server.kafka.expect("Kafka's listener is on"), server.nats.expect("NATS is on"));
         Self { grpc: server.grpc, http: server.http, kafka, nats, authority: authority.map(Arc::from) }
     }
 
-    fn address(&self, door: Door) -> SocketAddr {
-        match door {
-            Door::Grpc => self.grpc,
-            Door::Http1 | Door::Http2 | Door::WebSocket => self.http,
-            Door::Kafka => self.kafka,
-            Door::Nats => self.nats,
+    fn address(&self, protocol: Protocol) -> SocketAddr {
+        match protocol {
+            Protocol::Grpc => self.grpc,
+            Protocol::Http1 | Protocol::Http2 | Protocol::WebSocket => self.http,
+            Protocol::Kafka => self.kafka,
+            Protocol::Nats => self.nats,
         }
     }
 
     /// A connection as an ordinary client makes it.
-    pub(super) async fn connect(&self, door: Door) -> Result<Socket, Failure> {
-        let stream = TcpStream::connect(self.address(door)).await?;
+    pub(super) async fn connect(&self, protocol: Protocol) -> Result<Socket, Failure> {
+        let stream = TcpStream::connect(self.address(protocol)).await?;
         stream.set_nodelay(true)?;
-        self.secure(door, stream).await
+        self.secure(protocol, stream).await
     }
 
     /// A connection from `source` on which nothing was said yet.
-    pub(super) async fn dial(&self, door: Door, source: Ipv4Addr, reads: bool) -> Result<TcpStream, Failure> {
+    pub(super) async fn dial(&self, protocol: Protocol, source: Ipv4Addr, reads: bool) -> Result<TcpStream, Failure> {
         let socket = TcpSocket::new_v4()?;
         // A connection that ends with a reset frees its port at once. The table needs more ports than there are.
         SockRef::from(&socket).set_linger(Some(std::time::Duration::ZERO))?;
@@ -110,19 +110,19 @@ impl Doors {
         }
         socket.set_nodelay(true)?;
         socket.bind((source, 0).into())?;
-        Ok(socket.connect(self.address(door)).await?)
+        Ok(socket.connect(self.address(protocol)).await?)
     }
 
     /// Begins TLS if the server has it. A NATS server sends its greeting before that.
-    pub(super) async fn secure(&self, door: Door, mut stream: TcpStream) -> Result<Socket, Failure> {
-        if door == Door::Nats {
+    pub(super) async fn secure(&self, protocol: Protocol, mut stream: TcpStream) -> Result<Socket, Failure> {
+        if protocol == Protocol::Nats {
             read_until(&mut stream, "\r\n").await?;
         }
         let Some(authority) = &self.authority else { return Ok(Box::new(stream)) };
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(authority.as_bytes())?)?;
         let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        config.alpn_protocols.extend(door.is_http2().then(|| b"h2".to_vec()));
+        config.alpn_protocols.extend(protocol.is_http2().then(|| b"h2".to_vec()));
         Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(HOST)?, stream).await?))
     }
 

@@ -74,15 +74,15 @@ def by_websocket(server, sent):
     return [refusals[number] for number in range(len(sent))]
 
 
-DOORS = [by_librdkafka, by_nats, by_curl, by_websocket]
+LISTENERS = [by_librdkafka, by_nats, by_curl, by_websocket]
 
 
-def assert_checked(server, doors, kind, schema_id):
+def assert_checked(server, listeners, kind, schema_id):
     good, wrong = framed(schema_id, GOOD[kind]), framed(schema_id, WRONG[kind])
     before = values(server, "orders")
-    for door in doors:
-        first, refusal, last = door(server, [good, wrong, good])
-        assert (first, last) == (None, None) and refusal, door.__name__
-        if door is not by_librdkafka:
-            assert "orders-value version 1" in refusal and "`address.zip`" in refusal, door.__name__
-    assert values(server, "orders") == before + [good] * 2 * len(doors)
+    for listener in listeners:
+        first, refusal, last = listener(server, [good, wrong, good])
+        assert (first, last) == (None, None) and refusal, listener.__name__
+        if listener is not by_librdkafka:
+            assert "orders-value version 1" in refusal and "`address.zip`" in refusal, listener.__name__
+    assert values(server, "orders") == before + [good] * 2 * len(listeners)

@@ -3,7 +3,7 @@
 //! gRPC, the parameters of HTTP, the frames of a WebSocket, NATS's `CONNECT`, and the greeting between servers.
 //!
 //! The client may read and write one stream, and nothing else. So no input can make the server connect to an address.
-//! The first byte chooses the door, unless the variable `DOOR` names one.
+//! The first byte chooses the listener, unless the variable `LISTENER` names one.
 
 #![no_main]
 
@@ -22,22 +22,22 @@ use socket2::{Domain, Socket, Type};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A listener, and how an input becomes the bytes for it.
-struct Door {
+struct Listener {
     name: &'static str,
     setting: &'static str,
     wrap: fn(&[u8]) -> Vec<u8>,
 }
 
-const DOORS: [Door; 7] = [
-    Door { name: "http", setting: "http.listen", wrap: <[u8]>::to_vec },
-    Door { name: "websocket", setting: "http.listen", wrap: websocket },
-    Door { name: "http2", setting: "listen", wrap: |frames| [PREFACE, frames].concat() },
-    Door { name: "grpc", setting: "listen", wrap: grpc },
-    Door { name: "kafka", setting: "kafka.listen", wrap: kafka },
-    Door { name: "nats", setting: "nats.listen", wrap: <[u8]>::to_vec },
-    Door { name: "peer", setting: "clustering.listen", wrap: grpc },
+const LISTENERS: [Listener; 7] = [
+    Listener { name: "http", setting: "http.listen", wrap: <[u8]>::to_vec },
+    Listener { name: "websocket", setting: "http.listen", wrap: websocket },
+    Listener { name: "http2", setting: "listen", wrap: |frames| [PREFACE, frames].concat() },
+    Listener { name: "grpc", setting: "listen", wrap: grpc },
+    Listener { name: "kafka", setting: "kafka.listen", wrap: kafka },
+    Listener { name: "nats", setting: "nats.listen", wrap: <[u8]>::to_vec },
+    Listener { name: "peer", setting: "clustering.listen", wrap: grpc },
 ];
-const LISTENERS: [&str; 5] = ["listen", "http.listen", "kafka.listen", "nats.listen", "clustering.listen"];
+const ADDRESS_KEYS: [&str; 5] = ["listen", "http.listen", "kafka.listen", "nats.listen", "clustering.listen"];
 const SETTINGS: &str = "auth.required: true
 nats.embedded: true
 clustering.raft.bootstrap.seed: true
@@ -54,19 +54,19 @@ const SILENCE: Duration = Duration::from_millis(2);
 /// The most reads for one input. A subscription may have no end.
 const READS_MAX: usize = 16;
 
-/// The addresses of [`LISTENERS`].
+/// The addresses of [`ADDRESS_KEYS`].
 static ADDRESSES: LazyLock<[SocketAddr; 5]> = LazyLock::new(start_server);
-static CHOSEN: LazyLock<Option<&Door>> = LazyLock::new(|| {
-    let name = std::env::var("DOOR").ok()?;
-    Some(DOORS.iter().find(|door| door.name == name).expect("`DOOR` names a door"))
+static CHOSEN: LazyLock<Option<&Listener>> = LazyLock::new(|| {
+    let name = std::env::var("LISTENER").ok()?;
+    Some(LISTENERS.iter().find(|listener| listener.name == name).expect("`LISTENER` names a listener"))
 });
 
 fuzz_target!(|data: &[u8]| {
     let [selector, input @ ..] = data else { return };
-    let door = CHOSEN.unwrap_or(&DOORS[usize::from(*selector) % DOORS.len()]);
-    let mut socket = connect(ADDRESSES[LISTENERS.iter().position(|setting| *setting == door.setting).unwrap()]);
+    let listener = CHOSEN.unwrap_or(&LISTENERS[usize::from(*selector) % LISTENERS.len()]);
+    let mut socket = connect(ADDRESSES[ADDRESS_KEYS.iter().position(|setting| *setting == listener.setting).unwrap()]);
     // The server may close the connection at any byte.
-    let _ = socket.write_all(&(door.wrap)(input));
+    let _ = socket.write_all(&(listener.wrap)(input));
     let mut answer = [0; 16 * 1024];
     let _ = (0..READS_MAX).find(|_| !matches!(socket.read(&mut answer), Ok(1..)));
 });
@@ -129,9 +129,9 @@ fn start_server() -> [SocketAddr; 5] {
     // At an address of its own, no other process takes a free port before the server does.
     let [.., high, low] = std::process::id().to_be_bytes();
     let host = Ipv4Addr::new(127, high, low, 3);
-    let addresses = LISTENERS.map(|_| TcpListener::bind((host, 0)).unwrap()).map(|it| it.local_addr().unwrap());
+    let addresses = ADDRESS_KEYS.map(|_| TcpListener::bind((host, 0)).unwrap()).map(|it| it.local_addr().unwrap());
     let data = std::env::temp_dir().join(format!("liftbridge-fuzz-{}", std::process::id()));
-    let lines: String = LISTENERS.iter().zip(addresses).map(|(setting, it)| format!("{setting}: {it}\n")).collect();
+    let lines: String = ADDRESS_KEYS.iter().zip(addresses).map(|(setting, it)| format!("{setting}: {it}\n")).collect();
     let file = data.with_extension("yaml");
     std::fs::write(&file, lines + SETTINGS).unwrap();
     let words = ["liftbridged", "--data-dir", data.to_str().unwrap(), "--config", file.to_str().unwrap()];

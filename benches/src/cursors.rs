@@ -37,7 +37,7 @@ const CONNECTIONS: u32 = 16;
 /// The promised number of cursors that are set per second.
 const RATE_PROMISED: f64 = 10_000.0;
 /// How long a publisher waits for its ack. Without a limit, this call would not wait at all.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// About the size of a stored cursor.
 const VALUE: Bytes = Bytes::from_static(&[7; 17]);
 
@@ -132,7 +132,7 @@ impl Publisher for Consumer {
                         expected_offset: -1,
                         ..Default::default()
                     });
-                    request.set_timeout(PATIENCE);
+                    request.set_timeout(TIMEOUT);
                     publisher.clone().publish(request).await?.into_inner().ack.ok_or("it was not stored")?;
                 }
                 Call::PublishPipelined => {

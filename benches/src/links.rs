@@ -23,7 +23,7 @@ const PARTITIONS_OF_STREAM: u32 = 100;
 /// The default of `limits.links.bytes`.
 const LINK_MEBIBYTES_MAX: f64 = 256.0;
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 /// After this time, servers have closed the files of unused partitions.
 const SETTLING: Duration = Duration::from_secs(45);
 
@@ -145,7 +145,7 @@ impl Pair {
 
 async fn wait(began: Instant) -> Result<(), Failure> {
     tokio::time::sleep(LOOK_EVERY).await;
-    if began.elapsed() < PATIENCE { Ok(()) } else { Err("a copy does not finish".into()) }
+    if began.elapsed() < TIMEOUT { Ok(()) } else { Err("a copy does not finish".into()) }
 }
 
 async fn committed(client: &Client, stream: &str) -> Result<u64, Failure> {

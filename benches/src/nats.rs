@@ -30,7 +30,7 @@ const STORED: &str = "bench.stored";
 /// The number of payloads in one write when the reference is a file. Together they are one mebibyte.
 const PAYLOADS_PER_WRITE: usize = 8192;
 /// How long a stream may take to store its first messages. After that it counts as storing none.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Measures publish-subscribe and storing.
 ///
@@ -121,7 +121,7 @@ async fn store(client: &Client, address: SocketAddr, messages: u64) -> Result<Op
         if stored >= messages {
             break;
         }
-        if stored == 0 && start.elapsed() > PATIENCE {
+        if stored == 0 && start.elapsed() > TIMEOUT {
             return Ok(None);
         }
         tokio::time::sleep(Duration::from_millis(1)).await;

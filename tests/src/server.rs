@@ -23,7 +23,7 @@ pub use output::Output;
 
 /// How long any step may take before the test fails because the server hangs. This is far more than a busy machine
 /// needs.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time between two checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,11 +34,11 @@ pub fn left_out(reason: &str) {
     let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("LEFT OUT: {reason}\n").as_bytes());
 }
 
-/// Awaits `future`. Panics after [`PATIENCE`], with `what` in the message.
+/// Awaits `future`. Panics after [`TIMEOUT`], with `what` in the message.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what} did not happen within {PATIENCE:?}"),
+        Err(_) => panic!("{what} did not happen within {TIMEOUT:?}"),
     }
 }
 

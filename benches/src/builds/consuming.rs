@@ -18,7 +18,7 @@ use crate::grpc::subscribe::subscribe;
 pub(super) const STORED: u64 = 600_000;
 const FETCH_BYTES: i32 = 1024 * 1024;
 /// How long a group waits for its coordinator to be loaded.
-const COORDINATOR_PATIENCE: Duration = Duration::from_secs(30);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server does not store a position that it has already.
 static NEXT_POSITION: AtomicU64 = AtomicU64::new(0);
@@ -118,7 +118,7 @@ async fn commit_by_kafka(listeners: &Listeners, group_id: String, times: u64) ->
         match answer.topics.first().and_then(|it| it.partitions.first()).ok_or("no partition")?.error_code.check() {
             Ok(()) => committed += 1,
             // The first search for a coordinator creates the stream of the groups.
-            Err(_) if committed == 0 && began.elapsed() < COORDINATOR_PATIENCE => {
+            Err(_) if committed == 0 && began.elapsed() < COORDINATOR_TIMEOUT => {
                 let coordinator_keys = vec![group_id.clone()];
                 link.call(&find_coordinator::Request { coordinator_keys, ..Default::default() }).await?;
             }

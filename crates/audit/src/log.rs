@@ -18,7 +18,7 @@ use crate::queue::{Entry, Queue, describe_metrics};
 use crate::writer::Writer;
 
 /// How long a caller waits for a sink.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How far the writer has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -145,7 +145,7 @@ impl AuditLog {
             self.wake_writer(&mut queue);
             queue.queued_count
         };
-        let _ = tokio::time::timeout(PATIENCE, progress.wait_for(|progress| progress.settled_count >= count)).await;
+        let _ = tokio::time::timeout(TIMEOUT, progress.wait_for(|progress| progress.settled_count >= count)).await;
     }
 
     /// The counter for allowed requests of the class `data`. A call may take it before recording begins.
@@ -190,7 +190,7 @@ impl AuditLog {
             }
             self.wake_writer(&mut queue);
         }
-        if tokio::time::timeout(PATIENCE, progress.wait_for(|progress| progress.has_stopped)).await.is_err() {
+        if tokio::time::timeout(TIMEOUT, progress.wait_for(|progress| progress.has_stopped)).await.is_err() {
             tracing::warn!("the last audit records may be missing: the disk or standard output does not answer");
         }
     }

@@ -14,10 +14,10 @@ use crate::access_follower::{AccessFollower, AccessStanding};
 use crate::broker::AccessCalls;
 use crate::errors::{LevelNotReached, NotAgreed};
 use crate::node::Node;
-use crate::peers::calls::{ACCESS_PATIENCE, AskStanding};
+use crate::peers::calls::{ACCESS_TIMEOUT, AskStanding};
 
 /// How long a question about the servers waits for each of them.
-const STANDING_PATIENCE: Duration = Duration::from_secs(1);
+const STANDING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The rules, users or quotas were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -60,11 +60,11 @@ impl Node {
         self.access.version.send_if_modified(|told| std::mem::replace(told, version) != version);
     }
 
-    /// What this server decides by, as soon as it uses this version, or after [`ACCESS_PATIENCE`].
+    /// What this server decides by, as soon as it uses this version, or after [`ACCESS_TIMEOUT`].
     pub(crate) async fn access_standing(&self, version_min: u64) -> AccessStanding {
         let mut told = self.access.version.subscribe();
         // After the time, the answer shows the older version.
-        let _ = tokio::time::timeout(ACCESS_PATIENCE, told.wait_for(|version| *version >= version_min)).await;
+        let _ = tokio::time::timeout(ACCESS_TIMEOUT, told.wait_for(|version| *version >= version_min)).await;
         self.access
             .follower()
             .map_or_else(|| AccessStanding { version: *told.borrow(), ..AccessStanding::default() }, |it| it.standing())
@@ -108,20 +108,20 @@ impl AccessCalls<'_> {
         })
     }
 
-    /// The servers that do not confirm within [`ACCESS_PATIENCE`] that they use this version. Fenced servers are asked,
+    /// The servers that do not confirm within [`ACCESS_TIMEOUT`] that they use this version. Fenced servers are asked,
     /// too: they may still serve clients.
     pub async fn servers_behind(self, version: u64) -> Vec<BrokerId> {
-        let standings = self.ask_servers(version, ACCESS_PATIENCE).await.into_iter();
+        let standings = self.ask_servers(version, ACCESS_TIMEOUT).await.into_iter();
         standings.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
     }
 
     /// What each server decides by. `None` for a server that does not answer.
     pub async fn access_standings(self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStanding>)> {
-        self.ask_servers(0, STANDING_PATIENCE).await
+        self.ask_servers(0, STANDING_TIMEOUT).await
     }
 
-    async fn ask_servers(self, version_min: u64, patience: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
-        let (node, end) = (&self.node, self.broker.end_of(patience));
+    async fn ask_servers(self, version_min: u64, timeout: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
+        let (node, end) = (&self.node, self.broker.end_of(timeout));
         let ids: Vec<BrokerId> = node.member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
         let ask = async |id: BrokerId| {
             let answer = async { node.member.ask(&id, AskStanding { version_min }).await.ok() };

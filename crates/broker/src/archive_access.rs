@@ -14,7 +14,7 @@ use liftbridge_tiered_storage::metrics::WAITING_READERS;
 use liftbridge_tiered_storage::{ArchiveError, Archives, Block, Holder, Store, Stores};
 use liftbridge_types::{ArchivePointer, Offset, PartitionId, StreamName, TimeText, Timestamp};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// The pause before a read is tried again.
 const READ_PAUSE: Duration = Duration::from_millis(500);
@@ -261,7 +261,9 @@ impl ArchiveReads for ColdReads {
             loop {
                 let archives = access.archives();
                 let room = archives.room();
-                match timeout(HOLD_INTERVAL, archives.held_block(&pointer, offset, BLOCKS_AHEAD, holder)).await {
+                match tokio::time::timeout(HOLD_INTERVAL, archives.held_block(&pointer, offset, BLOCKS_AHEAD, holder))
+                    .await
+                {
                     Ok(Ok(Some(block))) => {
                         *access.outage.lock() = None;
                         let block = access.checked(block);
@@ -272,7 +274,7 @@ impl ArchiveReads for ColdReads {
                         }
                         return block;
                     }
-                    Ok(Ok(None)) => drop(timeout(HOLD_INTERVAL, room).await),
+                    Ok(Ok(None)) => drop(tokio::time::timeout(HOLD_INTERVAL, room).await),
                     Ok(Err(error)) => {
                         access.note_outage(&error.to_string());
                         tokio::time::sleep(READ_PAUSE).await;
@@ -294,11 +296,11 @@ impl ArchiveReads for ColdReads {
 
     fn outage(&self) -> Option<String> {
         let access = &self.0;
-        let (noted, patience) = (access.outage.lock().clone(), access.config.read_timeout);
-        let is_silent = access.archives.silence() >= patience;
+        let (noted, timeout) = (access.outage.lock().clone(), access.config.read_timeout);
+        let is_silent = access.archives.silence() >= timeout;
         let Some((since, text)) = noted else { return is_silent.then(|| access.note_outage(&access.silence())) };
         let nanos = access.clock.now().as_nanos().saturating_sub(since.as_nanos());
-        (is_silent || Duration::from_nanos(nanos.try_into().unwrap_or_default()) >= patience).then_some(text)
+        (is_silent || Duration::from_nanos(nanos.try_into().unwrap_or_default()) >= timeout).then_some(text)
     }
 
     fn find_time(&self, pointer: ArchivePointer, time: Timestamp) -> ArchiveFuture<Option<Offset>> {

@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stre
 use liftbridge_pool::ComputePool;
 use liftbridge_types::{BrokerId, PartitionId};
 
-use crate::cluster::Patience;
+use crate::cluster::CallTimeout;
 use crate::node::Node;
 use liftbridge_keeper::SharedTables;
 
@@ -18,7 +18,7 @@ use liftbridge_keeper::SharedTables;
 pub struct Broker {
     pub(crate) node: Arc<Node>,
     /// How long a caller of this handle waits for an answer.
-    pub(crate) patience: Patience,
+    pub(crate) timeout: CallTimeout,
 }
 
 /// Declares the handle of each module, and the method of the broker that gives it. A module's files add its calls.
@@ -74,7 +74,7 @@ handles! {
 impl Broker {
     /// The handle on a node.
     pub(crate) fn of(node: Arc<Node>) -> Self {
-        Self { node, patience: Patience::Unsaid }
+        Self { node, timeout: CallTimeout::Unset }
     }
 
     /// The stream with this name, as the cluster has agreed on it.

@@ -1,20 +1,20 @@
 //! This server as a cluster member: agreement on metadata, its standing, links to other servers.
 
 mod agreement;
+mod call_timeout;
 mod lifecycle;
 mod majority;
 mod member;
 mod moved_servers;
-mod patience;
 mod peer_frames;
 mod progress;
 mod readiness;
 mod removal;
 
-pub(crate) use agreement::{PATIENCE, answered};
+pub(crate) use agreement::{TIMEOUT, answered};
+pub(crate) use call_timeout::{CATCHING_UP_TIMEOUT, CallTimeout};
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use member::ClusterMember;
-pub(crate) use patience::{CATCHING_UP_PATIENCE, Patience};
 pub use peer_frames::{FrameInbox, PeerFrames};
 pub(crate) use progress::{Progress, ProgressReporter};
 pub(crate) use readiness::Readiness;

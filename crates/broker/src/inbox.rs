@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::cluster::{CATCHING_UP_PATIENCE, Question, answered, ask};
+use crate::cluster::{CATCHING_UP_TIMEOUT, Question, answered, ask};
 use crate::node::Node;
 use crate::peers::calls::{Answer, Call, ProposeAnswer};
 use crate::peers::{Join, JoinAnswer, PeerInbox};
@@ -131,7 +131,7 @@ impl PeerInbox for Inbox {
             let Some(node) = self.node.upgrade() else { return reply.answer(Err(PublishError::ShuttingDown)) };
             let permit = node.replicas.host.forwarded_admission().acquire(request.payload_bytes()).await;
             // The server that forwards the message has already checked whether its client may publish it.
-            Broker::of(node).publishing().publish_here(request, reply, permit, at + CATCHING_UP_PATIENCE).await;
+            Broker::of(node).publishing().publish_here(request, reply, permit, at + CATCHING_UP_TIMEOUT).await;
         })
     }
 }

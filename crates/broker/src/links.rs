@@ -34,7 +34,7 @@ use crate::schemas::{ChangeSchemas, Intake};
 use crate::streams::Inflow;
 
 /// How long this server may need to carry out a change that another one has committed.
-const CATCHING_UP_PATIENCE: Duration = Duration::from_secs(5);
+const CATCHING_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl LinkCalls<'_> {
     /// Connects the links on this server. Only the first call counts.
@@ -99,7 +99,7 @@ impl LinkCalls<'_> {
         let (agreement, before) = (&self.node.member.agreement, self.version());
         let outcome = agreement.reach(command.into()).await.map_err(LinkError::from);
         if outcome == Err(LinkError::Stale) {
-            agreement.catch_up_to(LogIndex::new(before + 1), CATCHING_UP_PATIENCE).await;
+            agreement.catch_up_to(LogIndex::new(before + 1), CATCHING_UP_TIMEOUT).await;
         }
         outcome
     }

@@ -33,13 +33,13 @@ use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
 /// How long the lag of groups waits for the newest messages of its partitions, and how many it looks for at a time.
 /// Downloads go on, so the next measurement gets further.
-const LAG_LOOK_PATIENCE: Duration = Duration::from_millis(300);
+const LAG_LOOK_TIMEOUT: Duration = Duration::from_millis(300);
 const LAG_LOOKS_MAX: usize = 8;
 /// The same for a question about one partition.
-const LOOK_PATIENCE: Duration = Duration::from_secs(2);
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the leaders may take to name the ends of their partitions.
-const LEADERS_PATIENCE: Duration = Duration::from_secs(1);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of one running broker, shared by every handle on it.
 pub(crate) struct Node {
@@ -130,7 +130,7 @@ impl Node {
         // The publishers of such a stream count on from the newest offset, whether it has a message or not.
         let stream = stream.filter(|stream| !stream.settings.optimistic_concurrency_control);
         if let Some(replica) = stream.and_then(|stream| stream.partition(partition)?.leading_replica().cloned()) {
-            let _ = timeout(LOOK_PATIENCE, replica.pass_empty_end()).await;
+            let _ = timeout(LOOK_TIMEOUT, replica.pass_empty_end()).await;
         }
     }
 
@@ -145,7 +145,7 @@ impl Node {
             }
         }
         let ask = |(leader, own)| async move {
-            timeout(LEADERS_PATIENCE, self.member.ask(&leader, AskCommitted(own))).await.ok()?.ok()
+            timeout(LEADERS_TIMEOUT, self.member.ask(&leader, AskCommitted(own))).await.ok()?.ok()
         };
         join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
@@ -153,7 +153,7 @@ impl Node {
     /// The committed messages of those partitions that are led here, open or paused.
     pub(crate) async fn led_committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
         let looks = stream::iter(partitions.clone()).for_each_concurrent(LAG_LOOKS_MAX, |it| self.look_for_newest(it));
-        let _ = timeout(LAG_LOOK_PATIENCE, looks).await;
+        let _ = timeout(LAG_LOOK_TIMEOUT, looks).await;
         let range = |key @ (stream, partition): (StreamId, PartitionId)| {
             let stream = self.replicas.streams.get_by_id(stream)?;
             let replica = stream.partition(partition)?.leading_replica()?;

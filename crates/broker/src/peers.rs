@@ -118,7 +118,7 @@ pub trait Peers: PartitionLinks {
     /// Asks the server at `address` to be let into the cluster.
     fn join(&self, address: &str, request: Join) -> PeerFuture<'_, JoinAnswer>;
 
-    /// Makes a call, and waits for as long as [`Call::patience`] says. The broker uses `ask`, which knows the type of
+    /// Makes a call, and waits for as long as [`Call::timeout`] says. The broker uses `ask`, which knows the type of
     /// the answer.
     fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer>;
 

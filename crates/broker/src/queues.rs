@@ -42,7 +42,7 @@ pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_
 pub use targets::targets_of;
 
 use crate::broker::QueueCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::streams::{LocalPartition, LocalStream};
 
 /// A request that reads the streams of this version of a queue, or settles their messages.
@@ -101,7 +101,7 @@ impl QueueCalls<'_> {
     /// A queue that another server knows in this version.
     async fn known_elsewhere(self, id: u64, version: u64) -> Result<Arc<Queue>, QueueError> {
         self.check_running()?;
-        self.node.member.agreement.catch_up_to(LogIndex::new(version), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(version), CATCHING_UP_TIMEOUT).await;
         let known = self.with_id(id).filter(|queue| queue.version >= version);
         known.ok_or_else(|| {
             QueueError::unavailable(format_args!("server `{}` does not know the queue", self.broker.id()))

@@ -25,7 +25,7 @@ pub use explained_partition::{ExplainedLog, ExplainedPartition, ExplainedReplica
 
 /// How long the client waits for the answer of a member that the other members do not hear from. Such a member is
 /// probably down.
-const FENCED_PATIENCE: Duration = Duration::from_secs(1);
+const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl TroubledPage {
     fn request(self) -> wire::ClusterStatusRequest {
@@ -60,7 +60,7 @@ impl Client {
     /// The server at `address`, if it answers and does not belong to the cluster with this `status`.
     async fn stranger(&self, address: &Address, status: &ClusterStatus, page: TroubledPage) -> Option<Stranger> {
         let call = self.router().call_at(address, page.request(), ask_status);
-        let cluster_id = tokio::time::timeout(FENCED_PATIENCE, call).await.ok()?.ok()?.cluster_id;
+        let cluster_id = tokio::time::timeout(FENCED_TIMEOUT, call).await.ok()?.ok()?.cluster_id;
         (cluster_id != status.cluster_id).then(|| Stranger { address: address.to_string(), cluster_id })
     }
 
@@ -78,7 +78,7 @@ impl Client {
         let address = Address::new(&member.host, member.port).or_host_of(source);
         let call = self.router().call_at(&address, page.request(), ask_status);
         let answer = match member.state {
-            MemberState::Fenced => tokio::time::timeout(FENCED_PATIENCE, call)
+            MemberState::Fenced => tokio::time::timeout(FENCED_TIMEOUT, call)
                 .await
                 .unwrap_or_else(|_| Err(CallError::timed_out(&address.to_string(), "no answer in time"))),
             MemberState::Live | MemberState::Joining | MemberState::Leaving | MemberState::Unknown => call.await,

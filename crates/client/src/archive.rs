@@ -17,7 +17,7 @@ use crate::cluster::ArchiveClient;
 use crate::convert::create_stream_request;
 use crate::error::CallError;
 use crate::operations::ServerCalls;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::streams::NewStream;
 
 /// These calls move whole archives, so the timeout of requests does not apply.
@@ -107,7 +107,7 @@ impl ArchiveCalls<'_> {
         let request = wire::ExplainArchiveRequest { stream: stream.to_owned(), partition: partition.to_wire() };
         let call = |mut it: ArchiveClient, request| async move { it.explain_archive(request).await };
         let router = self.0.router();
-        match router.call_leader((stream, partition), Patience::Brief, request.clone(), call).await {
+        match router.call_leader((stream, partition), RetryFor::Brief, request.clone(), call).await {
             Ok(answer) => Ok(answer),
             Err(_) => Ok(router.call_any(request, call).await?.0),
         }
@@ -151,7 +151,7 @@ impl ArchiveCalls<'_> {
         let call = |mut it: ArchiveClient, request| async move { it.import_batches(request).await };
         // With small segments, the leader creates and syncs a file for each batch. That can take minutes.
         let answer =
-            self.0.router().call_leader_within((stream, partition), Patience::Full, Some(WORK_TIME_MAX), request, call);
+            self.0.router().call_leader_within((stream, partition), RetryFor::Full, Some(WORK_TIME_MAX), request, call);
         Ok(Offset::new(answer.await?.end))
     }
 

@@ -39,13 +39,13 @@ pub use options::ConsumerOptions;
 
 use crate::client::Client;
 use crate::error::{ConsumerError, PartitionName};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::ReceivedMessage;
 use membership::{Assigned, Membership};
 use readers::{Commit, Committed, PartitionKey, Readers};
 
 /// How long automatic commits may fail before the application gets the error. A failover takes seconds.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(60);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event of a member of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,7 +169,7 @@ impl Consumer {
                 () = until(commits_at) => {
                     self.commits_at = self.options.commit_interval.map(|interval| Instant::now() + interval);
                     if self.committing.is_none() {
-                        self.committing = Some(self.readers.begin_commit(&self.readers.keys(), Patience::Brief));
+                        self.committing = Some(self.readers.begin_commit(&self.readers.keys(), RetryFor::Brief));
                     }
                 }
                 read = self.readers.next() => {
@@ -200,7 +200,7 @@ impl Consumer {
 
     async fn commit_all(&mut self) -> Result<(), ConsumerError> {
         self.end_commit().await;
-        let committed = self.readers.begin_commit(&self.readers.keys(), Patience::Full).ended().await;
+        let committed = self.readers.begin_commit(&self.readers.keys(), RetryFor::Full).ended().await;
         self.readers.finish_commit(committed).map(|()| self.on_all_committed())
     }
 
@@ -235,7 +235,7 @@ impl Consumer {
     }
 
     /// Judges the result of an automatic commit. The next one may succeed, so the application gets the error only
-    /// after commits have failed for [`COMMIT_PATIENCE`].
+    /// after commits have failed for [`COMMIT_TIMEOUT`].
     fn judge_commit(&mut self, committed: Result<(), ConsumerError>) -> Result<(), ConsumerError> {
         let Err(error) = committed else {
             self.commits_fail_since = None;
@@ -247,7 +247,7 @@ impl Consumer {
             return Ok(());
         }
         let failing_since = *self.commits_fail_since.get_or_insert_with(Instant::now);
-        if error.retryable() && failing_since.elapsed() < COMMIT_PATIENCE {
+        if error.retryable() && failing_since.elapsed() < COMMIT_TIMEOUT {
             tracing::warn!(%error, "positions were not committed: trying again");
             return Ok(());
         }
@@ -294,7 +294,7 @@ impl Consumer {
         if self.options.commit_interval.is_some() {
             self.end_commit().await;
             if self.giving_up.is_none() {
-                self.giving_up = Some(self.readers.begin_commit(&self.revoked, Patience::Brief));
+                self.giving_up = Some(self.readers.begin_commit(&self.revoked, RetryFor::Brief));
             }
             let committed = ended(&mut self.giving_up).await;
             self.giving_up = None;

@@ -9,7 +9,7 @@ use crate::cluster::ApiClient;
 use crate::convert;
 use crate::error::{CursorError, final_if_over};
 use crate::publish::partition_of_key;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// The stream that cursors are kept in.
 pub(crate) const CURSORS: &str = "__cursors";
@@ -63,7 +63,7 @@ impl Client {
             (stream, partition),
             CursorPosition::of(convert::signed(offset)),
             None,
-            Patience::Full,
+            RetryFor::Full,
         )
         .await
     }
@@ -73,7 +73,7 @@ impl Client {
     /// # Errors
     /// As [`Client::set_cursor`].
     pub async fn delete_cursor(&self, cursor: &str, stream: &str, partition: PartitionId) -> Result<(), CursorError> {
-        self.place_cursor(cursor, (stream, partition), CursorPosition::of(-1), None, Patience::Full).await
+        self.place_cursor(cursor, (stream, partition), CursorPosition::of(-1), None, RetryFor::Full).await
     }
 
     /// Sets a cursor as an operator, or deletes it with `None`. Unlike [`Client::set_cursor`], this has its own record
@@ -89,7 +89,7 @@ impl Client {
         offset: Option<Offset>,
     ) -> Result<(), CursorError> {
         let position = CursorPosition { reset: true, ..CursorPosition::of(offset.map_or(-1, convert::signed)) };
-        self.place_cursor(cursor, (stream, partition), position, None, Patience::Full).await
+        self.place_cursor(cursor, (stream, partition), position, None, RetryFor::Full).await
     }
 
     /// The offset that was stored last; `None` when there is none, or when it belongs to a deleted stream of the same
@@ -103,7 +103,7 @@ impl Client {
         stream: &str,
         partition: PartitionId,
     ) -> Result<Option<Offset>, CursorError> {
-        let found = self.find_cursor(cursor, (stream, partition), None, Patience::Full).await?;
+        let found = self.find_cursor(cursor, (stream, partition), None, RetryFor::Full).await?;
         Ok(u64::try_from(found.offset).ok().map(Offset::new))
     }
 
@@ -113,14 +113,14 @@ impl Client {
         cursor: &str,
         (stream, partition): (&str, PartitionId),
         consumer: Option<wire::Consumer>,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<CursorPosition, CursorError> {
         let (cursor_id, stream) = (cursor.to_owned(), stream.to_owned());
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
         let request = wire::FetchCursorRequest { stream, partition: partition.to_wire(), cursor_id, consumer };
         let call = self.router().call_leader(
             (CURSORS, kept_in),
-            patience,
+            retry_for,
             request,
             |mut client: ApiClient, request| async move { client.fetch_cursor(request).await },
         );
@@ -137,7 +137,7 @@ impl Client {
         (stream, partition): (&str, PartitionId),
         CursorPosition { offset, stream_id, reset, transaction }: CursorPosition,
         consumer: Option<wire::Consumer>,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<(), CursorError> {
         let (cursor_id, stream) = (cursor.to_owned(), stream.to_owned());
         let kept_in = self.partition_of_cursor(&cursor_id, &stream, partition).await?;
@@ -157,7 +157,7 @@ impl Client {
         };
         let call = self.router().call_leader(
             (CURSORS, kept_in),
-            patience,
+            retry_for,
             request,
             |mut client: ApiClient, request| async move { client.set_cursor(request).await.map_err(final_if_over) },
         );

@@ -14,7 +14,7 @@ use crate::cluster::{AdminClient, Read};
 use crate::convert;
 use crate::cursors::{CURSORS, CursorPosition, InTransaction};
 use crate::error::{CallError, CursorError, PartitionName};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// The cursor of a group that starts at offset 0. A cursor holds the offset before the next message. For offset 0
 /// that would be -1, which means that there is no cursor. Clients and servers take every other negative number as the
@@ -138,7 +138,7 @@ impl Client {
         call: impl Fn(AdminClient, tonic::Request<Q>) -> F + Send + Sync,
     ) -> Result<A, CursorError> {
         let partition = PartitionId::new(partition).unwrap_or_default();
-        let mut tries = self.router().limits().tries(Patience::Full);
+        let mut tries = self.router().limits().tries(RetryFor::Full);
         loop {
             let asked = async {
                 let leader = self.router().read_address(stream, partition, Read::Leader).await?;
@@ -186,7 +186,7 @@ impl Client {
         stream: &str,
         partition: PartitionId,
     ) -> Result<Option<Offset>, CursorError> {
-        Ok(self.find_group_position(group, (stream, partition), None, Patience::Full).await?.next)
+        Ok(self.find_group_position(group, (stream, partition), None, RetryFor::Full).await?.next)
     }
 
     /// The same, with the id of the stream. `reader` is the member of the group that continues there, if it is one.
@@ -195,9 +195,9 @@ impl Client {
         group: &str,
         place: (&str, PartitionId),
         reader: Option<Consumer>,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<GroupPosition, CursorError> {
-        let found = self.find_cursor(&cursor_of_group(group), place, reader, patience).await?;
+        let found = self.find_cursor(&cursor_of_group(group), place, reader, retry_for).await?;
         let CursorPosition { offset: last, stream_id, .. } = found;
         let next = match u64::try_from(last) {
             Ok(last) => Some(Offset::new(last).next()),
@@ -220,7 +220,7 @@ impl Client {
         next: Offset,
     ) -> Result<(), CursorError> {
         let place = CursorPosition { reset: true, ..CursorPosition::of(last_before(next)) };
-        self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, Patience::Full).await
+        self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, RetryFor::Full).await
     }
 
     /// Commits that the next message of a member is the one at `next`. Does nothing if the group is further ahead
@@ -233,10 +233,10 @@ impl Client {
         next: Offset,
         stream_id: u64,
         transaction: Option<InTransaction>,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<(), CursorError> {
         let place = CursorPosition { offset: last_before(next), stream_id, reset: false, transaction };
-        self.place_cursor(&cursor_of_group(&member.group_id), partition, place, Some(member), patience).await
+        self.place_cursor(&cursor_of_group(&member.group_id), partition, place, Some(member), retry_for).await
     }
 
     /// Deletes the position of a consumer group without members in a partition.
@@ -250,7 +250,7 @@ impl Client {
         partition: PartitionId,
     ) -> Result<(), CursorError> {
         let place = CursorPosition { reset: true, ..CursorPosition::of(-1) };
-        self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, Patience::Full).await
+        self.place_cursor(&cursor_of_group(group), (stream, partition), place, None, RetryFor::Full).await
     }
 }
 

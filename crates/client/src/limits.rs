@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_types::{Compression, MESSAGE_BYTES_LIMIT};
 
-use crate::retry::{Patience, RetryPlan, Tries};
+use crate::retry::{RetryFor, RetryPlan, Tries};
 
 /// How much larger than its message an answer may be: it also has the names of stream and subjects, and the lengths
 /// of headers.
@@ -65,7 +65,7 @@ impl Default for Limits {
 
 impl Limits {
     /// The retries of one call.
-    pub(crate) fn tries(&self, patience: Patience) -> Tries {
-        self.retries.within(self.request_timeout, patience)
+    pub(crate) fn tries(&self, retry_for: RetryFor) -> Tries {
+        self.retries.within(self.request_timeout, retry_for)
     }
 }

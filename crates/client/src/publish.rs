@@ -40,7 +40,7 @@ use crate::idempotence::{Lost, PartitionProducers};
 pub use crate::limits::ProducerWindow;
 use crate::publish::doubt::Doubt;
 use crate::publish::publisher::Company;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::spans;
 
 impl Client {
@@ -63,7 +63,7 @@ impl Client {
 
     async fn publish_repeatedly(&self, stream: &str, message: Outgoing) -> Result<Option<Ack>, PublishError> {
         let limits = self.router().limits();
-        let mut tries = limits.tries(Patience::Full);
+        let mut tries = limits.tries(RetryFor::Full);
         let mut doubt = None;
         loop {
             let (time, once) = (tries.time_left(), self.publish_once(stream, message.clone()));

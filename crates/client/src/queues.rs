@@ -28,7 +28,7 @@ pub use operating::{
 /// The limit of [`QueueBuilder::at_once`].
 const AT_ONCE_MAX: usize = 65_536;
 /// How long [`Queue::close`] waits.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Starts to set up a member of a queue. The queue must exist, see [`Client::create_queue`].
@@ -148,7 +148,7 @@ impl Queue {
     /// until all jobs are settled and that is stored, for 30 s at most.
     pub fn close(mut self) -> impl Future<Output = ()> + Send + use<> {
         self.begin_closing();
-        async move { drop(tokio::time::timeout(CLOSE_PATIENCE, &mut self.task).await) }
+        async move { drop(tokio::time::timeout(CLOSE_TIMEOUT, &mut self.task).await) }
     }
 
     fn begin_closing(&mut self) {

@@ -11,7 +11,7 @@ const SHORTEST_TRY_DIVISOR: u32 = 20;
 const LEFT_BY_REFUSALS: Duration = Duration::from_millis(250);
 /// If a call has little time, the broker refuses it earlier by a part of that time: the time divided by this.
 const LEFT_BY_REFUSALS_DIVISOR: u32 = 4;
-/// For how long calls with [`Patience::Brief`] are repeated.
+/// For how long calls with [`RetryFor::Brief`] are repeated.
 const BRIEF_TIME: Duration = Duration::from_millis(400);
 
 /// The pauses between tries. Each pause is twice as long as the one before, up to a limit.
@@ -23,7 +23,7 @@ pub(crate) struct RetryPlan {
 
 /// How long a call is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum RetryFor {
     /// Until its time is over. A cluster needs two seconds or more to replace a leader that was killed.
     Full,
     /// Only for a moment, because other operations wait for this call. The caller makes it again later.
@@ -42,11 +42,11 @@ impl RetryPlan {
         Self { pause_first: Duration::from_millis(10), pause_max: Duration::from_millis(250) };
 
     /// The tries of one call. All of them together may take `time`.
-    pub(crate) fn within(self, time: Duration, patience: Patience) -> Tries {
+    pub(crate) fn within(self, time: Duration, retry_for: RetryFor) -> Tries {
         let end = Instant::now() + time;
-        let last_try = match patience {
-            Patience::Full => end - shortest_try(time),
-            Patience::Brief => Instant::now() + BRIEF_TIME.min(time),
+        let last_try = match retry_for {
+            RetryFor::Full => end - shortest_try(time),
+            RetryFor::Brief => Instant::now() + BRIEF_TIME.min(time),
         };
         Tries { pauses: self.pauses(), number: 0, started: Instant::now(), end, last_try }
     }
@@ -124,8 +124,8 @@ mod tests {
     const TIME: Duration = Duration::from_secs(10);
 
     /// How many tries there are when each takes this long, and when the last one starts.
-    async fn count(each: Duration, patience: Patience) -> (u32, Duration) {
-        let (mut tries, started) = (RetryPlan::DEFAULT.within(TIME, patience), Instant::now());
+    async fn count(each: Duration, retry_for: RetryFor) -> (u32, Duration) {
+        let (mut tries, started) = (RetryPlan::DEFAULT.within(TIME, retry_for), Instant::now());
         loop {
             let began = started.elapsed();
             tokio::time::advance(each.min(tries.time_left())).await;
@@ -138,7 +138,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_that_fails_at_once_is_tried_until_its_time_is_over_without_hammering() {
-        let (tries, last) = count(Duration::ZERO, Patience::Full).await;
+        let (tries, last) = count(Duration::ZERO, RetryFor::Full).await;
         assert!(last > TIME * 9 / 10 && last < TIME, "{last:?}");
         assert!((35..90).contains(&tries), "{tries}");
     }
@@ -146,13 +146,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn all_tries_of_a_call_end_within_its_time() {
         let started = Instant::now();
-        assert_eq!(count(TIME * 3 / 5, Patience::Full).await.0, 2);
+        assert_eq!(count(TIME * 3 / 5, RetryFor::Full).await.0, 2);
         assert_eq!(started.elapsed(), TIME);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_brief_call_is_tried_for_a_moment_only() {
-        let (tries, last) = count(Duration::ZERO, Patience::Brief).await;
+        let (tries, last) = count(Duration::ZERO, RetryFor::Brief).await;
         assert!(last < BRIEF_TIME && tries >= 4, "{tries} tries, the last after {last:?}");
     }
 

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::cluster::{AdminClient, ApiClient, PartitionInfo, Read};
 use crate::convert;
 use crate::error::{CallError, ChangeStreamError, CreateStreamError, PartitionInfoError, PartitionName, RouteError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 impl Client {
     /// Creates a stream. The client repeats the request while brokers are unavailable. So after an outage,
@@ -153,7 +153,7 @@ impl Client {
         stream: &str,
         partition: PartitionId,
     ) -> Result<PartitionInfo, PartitionInfoError> {
-        let mut tries = self.router().limits().tries(Patience::Full);
+        let mut tries = self.router().limits().tries(RetryFor::Full);
         let mut refusal = None;
         loop {
             let error = match self.partition_info_once(tries.time_left(), stream, partition).await {

@@ -22,7 +22,7 @@ pub(crate) use unpacking::Envelope;
 
 use crate::client::Client;
 use crate::error::SubscribeError;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 impl Client {
     /// Starts to read a partition. Returns when the server has confirmed the subscription. A [`Start::NewOnly`]
@@ -31,7 +31,7 @@ impl Client {
     /// # Errors
     /// When there is no such stream or partition, it has no leader, or the server refuses.
     pub async fn subscribe(&self, subscribe: Subscribe) -> Result<Subscription, SubscribeError> {
-        Subscription::begin(self.router().clone(), subscribe, Patience::Full).await
+        Subscription::begin(self.router().clone(), subscribe, RetryFor::Full).await
     }
 
     /// Reads a partition in whole batches. This is faster than [`Client::subscribe`], because no message gets memory

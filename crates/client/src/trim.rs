@@ -10,7 +10,7 @@ use tonic::Code;
 use crate::client::Client;
 use crate::cluster::{AdminClient, Read};
 use crate::error::{PartitionName, TrimError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// The part of a partition that is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Client {
         partition: PartitionId,
         before: TrimPoint,
     ) -> Result<Offset, TrimError> {
-        let mut tries = self.router().limits().tries(Patience::Full);
+        let mut tries = self.router().limits().tries(RetryFor::Full);
         loop {
             let error = match self.trim_once(tries.time_left(), stream, partition, before).await {
                 Ok(start) => return Ok(start),

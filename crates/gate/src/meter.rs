@@ -64,12 +64,12 @@ impl Caller {
     /// Waits until a request may use this amount. Returns how long it has waited.
     ///
     /// # Errors
-    /// When the wait would be longer than `patience`. Then the request is not counted.
+    /// When the wait would be longer than `timeout`. Then the request is not counted.
     pub async fn wait_for_turn(
         &self,
         limit: Limit,
         amount: u64,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Duration, Refusal> {
         let accounts = self.accounts(limit);
         if accounts.iter().all(Option::is_none) {
@@ -77,11 +77,11 @@ impl Caller {
         }
         let (began, mut turns) = (self.gate().uptime(), [None, None]);
         for (index, account) in accounts.iter().flatten().enumerate() {
-            match Turn::take(account, amount, began, patience) {
+            match Turn::take(account, amount, began, timeout) {
                 Ok(turn) => turns[index] = Some(turn),
                 Err(wait) => {
                     drop(turns);
-                    let pause = patience.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
+                    let pause = timeout.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
                     self.gate().accounts.count_refusal(account);
                     Box::pin(tokio::time::sleep(pause)).await;
                     return Err(Refusal::Throttled { limit, wait: wait - pause });
@@ -144,16 +144,16 @@ struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    /// Fails with the time to wait, if that is longer than `patience`.
+    /// Fails with the time to wait, if that is longer than `timeout`.
     fn take(
         account: &'a Arc<Account>,
         amount: u64,
         now: Duration,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Self, Duration> {
         let mut usage = account.usage.lock();
         match usage.delay(now) {
-            wait if patience.is_some_and(|patience| wait > patience) => Err(wait),
+            wait if timeout.is_some_and(|timeout| wait > timeout) => Err(wait),
             wait => {
                 Ok(Self { account, ticket: usage.take(amount, now), amount, is_due: wait.is_zero(), is_used: false })
             }

@@ -18,7 +18,7 @@ use super::login::Asker;
 use super::refusal::Refusal;
 
 /// How long a request waits for a broker that is starting, which usually takes milliseconds.
-const STARTING_PATIENCE: Duration = Duration::from_secs(1);
+const STARTING_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a quota may delay a request. After that it gets a 503, which senders repeat.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(1);
 /// How many readers may hold a whole read of the log, which has about 256 KiB. The others hold a few messages.
@@ -79,7 +79,7 @@ impl Api {
         if self.lifetime.stopping.is_cancelled() {
             return Err(Refusal::stopping());
         }
-        let started = tokio::time::timeout(STARTING_PATIENCE, self.backend.wait()).await;
+        let started = tokio::time::timeout(STARTING_TIMEOUT, self.backend.wait()).await;
         started.map_err(|_| Refusal::unavailable("the server is starting"))
     }
 

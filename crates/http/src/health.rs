@@ -18,7 +18,7 @@ pub(super) const CATCH_UP: &str = "catch_up";
 const CATCH_UP_SECONDS_MAX: u64 = 24 * 60 * 60;
 /// How long a readiness probe waits while the broker starts, which usually takes milliseconds. Kubernetes gives up
 /// after a second.
-const STARTING_PATIENCE: Duration = Duration::from_millis(700);
+const STARTING_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Keeps a server that has started from being ready while its replicas catch up. A rolling upgrade stops the next
 /// server as soon as this one is ready.
@@ -109,7 +109,7 @@ async fn answer_readiness(
 async fn readiness(state: &HttpState, catch_up: Option<Duration>) -> Result<(), String> {
     let leaving = &state.lifetime.leaving;
     // Ignore a timeout here: the code below checks whether the broker has started.
-    let _ = timeout(STARTING_PATIENCE, leaving.run_until_cancelled(state.backend.wait())).await;
+    let _ = timeout(STARTING_TIMEOUT, leaving.run_until_cancelled(state.backend.wait())).await;
     if leaving.is_cancelled() {
         return Err("the server is stopping".to_owned());
     }

@@ -25,7 +25,7 @@ pub(crate) use log::Log;
 /// The shortest and the longest pause before another attempt.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// A bridge that has to end by itself gives up when nothing has worked for this long.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often an idle partition stores its checkpoint again. That keeps the bridge in its group.
 const RENEWAL: Duration = Duration::from_secs(30);
 
@@ -55,11 +55,11 @@ impl Shared {
                 Err(trouble) if trouble.is_passing() => trouble,
                 outcome => return outcome,
             };
-            if advance() != before || began.elapsed() > PATIENCE {
+            if advance() != before || began.elapsed() > TIMEOUT {
                 (pause, told, failing_since) = (PAUSES.0, None, None);
             }
             let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
-            if self.options.until != Until::Stopped && failing > PATIENCE {
+            if self.options.until != Until::Stopped && failing > TIMEOUT {
                 return Err(trouble);
             }
             // A new topic or a new leader causes trouble for a moment.

@@ -28,7 +28,7 @@ use crate::topics::TopicIds;
 /// The pause before the cluster is told of the listeners again.
 const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
 /// How long the start of the server waits until the cluster knows the listeners.
-const START_PATIENCE: Duration = Duration::from_secs(3);
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// An address cannot be listened on.
@@ -121,7 +121,7 @@ impl KafkaListener {
                 reception.tasks.spawn(Arc::clone(&reception).accept(listener, socket));
             }
         }));
-        let _ = timeout(START_PATIENCE, started).await;
+        let _ = timeout(START_TIMEOUT, started).await;
     }
 
     /// Takes no more requests, and answers those that it has. After `grace`, the remaining connections are closed.

@@ -23,7 +23,7 @@ pub trait Machine: Debug + Send + 'static {
     /// Its memory, as operators see it.
     const TABLE: &'static SharedTable;
     /// How long a request waits for the machine to be loaded.
-    const LOAD_PATIENCE: Duration;
+    const LOAD_TIMEOUT: Duration;
     /// Whether it gets the records after [`Self::begin`], too: its own ones, and those that others have published.
     /// That costs a read for each write.
     const FOLLOWS_LOG: bool;

@@ -20,7 +20,7 @@ use crate::machine::{Machine, Millis, Refused, Ticket};
 use crate::shared_tables::SharedTables;
 
 /// How long a request waits for its records to be committed.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most records that wait while an earlier write is not committed.
 const WAITING_RECORDS_MAX: usize = 65_536;
 
@@ -96,7 +96,7 @@ impl Commit<'_> {
     /// See [`KeeperError`].
     pub async fn wait(mut self) -> Result<(), KeeperError> {
         let Some(write) = &mut self.dependence else { return self.skip() };
-        let outcome = timeout(COMMIT_PATIENCE, write.wait_for(Option::is_some)).await;
+        let outcome = timeout(COMMIT_TIMEOUT, write.wait_for(Option::is_some)).await;
         outcome.ok().and_then(|outcome| outcome.ok()?.clone()).unwrap_or(Err(KeeperError::Late))?;
         // The records are stored, so the client must not hear `NotLeader`.
         self.skip().map_err(|_| KeeperError::Late)
@@ -207,7 +207,7 @@ impl<M: Machine> Shard<M> {
         };
         let mut progress = self.progress.subscribe();
         let decided =
-            timeout(M::LOAD_PATIENCE, progress.wait_for(is_decided)).await.map_err(|_| KeeperError::Loading)?;
+            timeout(M::LOAD_TIMEOUT, progress.wait_for(is_decided)).await.map_err(|_| KeeperError::Loading)?;
         match decided.as_deref() {
             Ok(Progress::Over(error)) => Err(error.clone()),
             _ => Ok(()),

@@ -35,9 +35,9 @@ const STUCK_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A source answers at once, but a slow link may have batches ahead of that.
 const OPENING_MAX: Duration = Duration::from_mins(1);
 /// How long a round may hold up the other partitions of its call.
-const ROUND_PATIENCE: Duration = Duration::from_secs(2);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A round that waits for a replica keeps its room. So it gives up after this time.
-const APPEND_PATIENCE: Duration = Duration::from_secs(30);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 2;
 /// About the most bytes that one partition commits at once.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -135,7 +135,7 @@ impl Feed {
     async fn append(&self, batches: Vec<CheckedBatch>) -> Result<Result<(), PublishError>, Trouble> {
         let agreed = &self.stream.agreed;
         let copier = self.links.here().copier(&agreed.name, agreed.id, self.assigned.partition).await?;
-        timeout(APPEND_PATIENCE, copier.append(batches)).await.map_err(|_| not_stored("a replica does not confirm it"))
+        timeout(APPEND_TIMEOUT, copier.append(batches)).await.map_err(|_| not_stored("a replica does not confirm it"))
     }
 
     fn notes(&self) -> StoredFeed {
@@ -197,7 +197,7 @@ impl Feed {
             deliveries.push(more);
         }
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
-        let room = timeout(APPEND_PATIENCE, self.links.unpacked.acquire_many(room)).await;
+        let room = timeout(APPEND_TIMEOUT, self.links.unpacked.acquire_many(room)).await;
         let _room = room.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
         deliveries.iter_mut().for_each(Delivery::release);
         let last = deliveries.iter().rfind(|it| it.piece.stop.is_none());
@@ -214,7 +214,7 @@ impl Feed {
         };
         let (mut slot, mut storing) = (Some(slot), pin!(storing));
         loop {
-            if let Ok(stored) = timeout(ROUND_PATIENCE, &mut storing).await {
+            if let Ok(stored) = timeout(ROUND_TIMEOUT, &mut storing).await {
                 return stored.and_then(|()| slot.ok_or_else(slow));
             }
             if slot.take_if(|slot| slot.holds_credit()).is_some() {

@@ -12,7 +12,7 @@ use crate::rules::marks::mark_in;
 use crate::trouble::{Trouble, waiting};
 
 /// How long a read waits for a block before it looks whether the store is down.
-pub(crate) const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// About the most bytes of one read.
 pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
@@ -38,7 +38,7 @@ pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, re
     loop {
         match led.read_for_copy(start, bytes_max, reader).await {
             Ok(read) if read.is_on_its_way => {
-                let _ = tokio::time::timeout(ARCHIVE_PATIENCE, led.wait_for_block(start, reader)).await;
+                let _ = tokio::time::timeout(ARCHIVE_TIMEOUT, led.wait_for_block(start, reader)).await;
                 led.archive_outage().map_or(Ok(()), |outage| Err(unreadable(&outage)))?;
             }
             Ok(mut read) => {

@@ -20,7 +20,7 @@ use crate::stored::Link;
 use crate::trouble::{State, Trouble, waiting};
 
 /// How long a question may take. It shares a slow link with the batches.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct Remote {
@@ -136,7 +136,7 @@ impl Remote {
         let known = self.client.lock().clone();
         let asking = async {
             let client = known.map_or_else(|| self.dial(&self.answering_server()), Ok)?;
-            let answer = tokio::time::timeout(PATIENCE, call(&*client)).await;
+            let answer = tokio::time::timeout(TIMEOUT, call(&*client)).await;
             Ok::<_, Trouble>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
         };
         let outcome = asking.await;

@@ -72,7 +72,7 @@ struct Opening {
 
 impl Opening {
     /// Returns an error when the client has run out of time, or when the server stops.
-    fn poll_patience(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
+    fn poll_timeout(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         if self.stopping.as_mut().poll(context).is_ready() {
             return Poll::Ready(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping"));
         }
@@ -194,7 +194,7 @@ impl AsyncRead for Connection {
             if opening.bytes_missing == 0 {
                 this.opening = None;
             } else if read.is_pending()
-                && let Poll::Ready(error) = opening.poll_patience(context)
+                && let Poll::Ready(error) = opening.poll_timeout(context)
             {
                 return Poll::Ready(Err(error));
             }

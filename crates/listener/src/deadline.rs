@@ -10,12 +10,12 @@ const HEADER: &str = "grpc-timeout";
 /// How many digits the protocol allows.
 const DIGITS_MAX: usize = 8;
 /// The longest timeout that counts. A later deadline might not be representable.
-const PATIENCE_MAX: Duration = Duration::from_hours(24 * 365);
+const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// The time at which the caller of `request` stops waiting; `None` if the request has no timeout.
 pub fn deadline<T>(request: &Request<T>) -> Result<Option<Instant>, Status> {
     let timeout = timeout(request.metadata())?;
-    Ok(timeout.map(|timeout| Instant::now() + timeout.min(PATIENCE_MAX)))
+    Ok(timeout.map(|timeout| Instant::now() + timeout.min(TIMEOUT_MAX)))
 }
 
 fn timeout(metadata: &MetadataMap) -> Result<Option<Duration>, Status> {

@@ -351,7 +351,7 @@ impl Shared {
     fn serve(&self, node: &mut RaftNode, requests: &Receiver<Request>) -> Result<(), NodeFailure> {
         let started = Instant::now();
         loop {
-            let first = match next_request(requests, patience(node, started.elapsed())) {
+            let first = match next_request(requests, timeout(node, started.elapsed())) {
                 // All handles were dropped.
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 first => first.ok(),
@@ -420,16 +420,16 @@ impl Shared {
 
 /// How long the thread may wait for a request: until the next tick, or until storing is tried again on a full disk.
 /// `None` = without limit.
-fn patience(node: &RaftNode, now: Duration) -> Option<Duration> {
+fn timeout(node: &RaftNode, now: Duration) -> Option<Duration> {
     let tick = node.next_tick().map(|due| due.saturating_sub(now));
     let room = node.waits_for_room().then_some(ROOM_RETRY);
     tick.into_iter().chain(room).min()
 }
 
-/// Blocks until a request arrives or `patience` has passed.
-fn next_request(requests: &Receiver<Request>, patience: Option<Duration>) -> Result<Request, RecvTimeoutError> {
-    match patience {
-        Some(patience) => requests.recv_timeout(patience),
+/// Blocks until a request arrives or `timeout` has passed.
+fn next_request(requests: &Receiver<Request>, timeout: Option<Duration>) -> Result<Request, RecvTimeoutError> {
+    match timeout {
+        Some(timeout) => requests.recv_timeout(timeout),
         None => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
     }
 }

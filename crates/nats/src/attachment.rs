@@ -126,10 +126,10 @@ impl Attachment {
         Ok(Self { client, link, outbox, reached, tasks })
     }
 
-    /// Waits for at most `patience` until messages that are published at the NATS servers reach the partitions led
+    /// Waits for at most `timeout` until messages that are published at the NATS servers reach the partitions led
     /// here. Returns whether they do.
-    pub async fn settled(&self, patience: Duration) -> bool {
-        tokio::time::timeout(patience, self.reached.first_round()).await.is_ok()
+    pub async fn settled(&self, timeout: Duration) -> bool {
+        tokio::time::timeout(timeout, self.reached.first_round()).await.is_ok()
     }
 
     /// Why there is no connection, or which partition gets no messages over it; `None` = all is well.
@@ -137,14 +137,14 @@ impl Attachment {
         self.link.trouble()
     }
 
-    /// Ends the attachment. First waits for at most `patience` until the messages that are waiting have been sent.
-    pub async fn stop(mut self, patience: Duration) {
+    /// Ends the attachment. First waits for at most `timeout` until the messages that are waiting have been sent.
+    pub async fn stop(mut self, timeout: Duration) {
         let sent = async {
             self.outbox.emptied().await;
             // This fails only if the connection has ended. Then nothing is left to send.
             let _ = self.client.flush().await;
         };
-        if self.link.is_connected() && tokio::time::timeout(patience, sent).await.is_err() {
+        if self.link.is_connected() && tokio::time::timeout(timeout, sent).await.is_err() {
             tracing::warn!("not everything was sent to the NATS servers");
         }
         self.tasks.shutdown().await;

@@ -16,7 +16,7 @@ use crate::measured::{Failed, Requests};
 
 /// A drive that hangs keeps at most so many threads.
 const THREADS_MAX: usize = 24;
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 /// The end of the name of a file that is being written.
 const PARTIAL: &str = ".partial~";
 
@@ -47,7 +47,7 @@ impl FolderStore {
             })?;
             told.await.map_err(io::Error::other)?
         };
-        let result = tokio::time::timeout(PATIENCE, running).await;
+        let result = tokio::time::timeout(TIMEOUT, running).await;
         let result = result.map_err(|_| Cause::Other("the drive does not answer. Check its connection".to_owned()))?;
         Ok(result.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory => Cause::Missing,

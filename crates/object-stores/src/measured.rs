@@ -15,7 +15,7 @@ use crate::turns::{Ticket, Turns};
 const TRIES_MAX: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// No further try begins after tries have taken this time. Waiting for a turn does not count.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why one request has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl<R: Requests> Measured<R> {
             let (result, took) = self.try_once(operation, ticket, request()).await;
             (spent, tries) = (spent + took, tries + 1);
             match result {
-                Err(Failed { is_passing: true, .. }) if tries < TRIES_MAX && spent < PATIENCE => {}
+                Err(Failed { is_passing: true, .. }) if tries < TRIES_MAX && spent < TIMEOUT => {}
                 result => {
                     let url = self.requests.url();
                     return result.map_err(|Failed { cause, .. }| StoreError { url: url.to_owned(), operation, cause });

@@ -5,14 +5,14 @@ use std::time::Duration;
 use liftbridge_trace::{Outcome, Sampling, Tracer};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::collector::Collector;
 use crate::encode;
 use crate::send::{Failure, Sender};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Collectors take requests of 4 MiB. A span with all its links has about 5 KiB.
 const SPANS_PER_REQUEST: usize = 512;
 
@@ -62,10 +62,10 @@ impl Exporter {
         &self.tracer
     }
 
-    /// Sends the last spans, for `patience` at most.
-    pub async fn stop(self, patience: Duration) {
+    /// Sends the last spans, for `timeout` at most.
+    pub async fn stop(self, timeout: Duration) {
         drop(self.stop);
-        let _ = timeout(patience, self.task).await;
+        let _ = tokio::time::timeout(timeout, self.task).await;
     }
 }
 
@@ -75,7 +75,7 @@ async fn export(tracer: &Tracer, sender: &Sender, resource: &[(String, String)])
     while !spans.is_empty() {
         let some = spans.split_off(spans.len().saturating_sub(SPANS_PER_REQUEST));
         let (count, request) = (some.len() as u64, encode::request(resource, some));
-        match timeout(PATIENCE, sender.send(&request)).await.unwrap_or_else(|late| Err(late.into())) {
+        match tokio::time::timeout(TIMEOUT, sender.send(&request)).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(rejected) => {
                 Outcome::Sent.counter().increment(count.saturating_sub(rejected));
                 Outcome::Failed.counter().increment(count.min(rejected));

@@ -25,7 +25,7 @@ use crate::outbox::Lane;
 use crate::wire_calls::{Share, WireCall, rpcs};
 
 /// Joining needs a commit in the metadata log.
-const JOIN_PATIENCE: Duration = Duration::from_secs(10);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The other servers and the links to them. Cheap to clone; all clones share them.
 #[derive(Clone, Debug)]
@@ -85,14 +85,14 @@ impl Peers for LinkedPeers {
             let dialed = self.links.dialer.dial(&address, None).await;
             let not_sent = |error: DialError| PeerError::NotSent { peer: address.clone(), reason: error.to_string() };
             let mut client = dialed.map_err(not_sent)?.client;
-            let answered = client.join(patient(convert::wire_join(request), JOIN_PATIENCE));
-            let answer = within(JOIN_PATIENCE, &address, answered).await?;
+            let answered = client.join(patient(convert::wire_join(request), JOIN_TIMEOUT));
+            let answer = within(JOIN_TIMEOUT, &address, answered).await?;
             convert::join_answer(answer.into_inner()).map_err(|malformed| odd(&address, malformed))
         })
     }
 
     fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
-        let (connection, patience) = (self.connection(to), call.patience());
+        let (connection, timeout) = (self.connection(to), call.timeout());
         Box::pin(async move {
             let connection = connection?;
             let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -100,8 +100,8 @@ impl Peers for LinkedPeers {
                 ($($name:ident $rpc:ident: $call:ty;)*) => {
                     match call {
                         $(Call::$name(call) => {
-                            let sending = send(&connection, call, |request| client.$rpc(patient(request, patience)));
-                            within(patience, connection.id.as_str(), sending).await.map(Answer::$name)
+                            let sending = send(&connection, call, |request| client.$rpc(patient(request, timeout)));
+                            within(timeout, connection.id.as_str(), sending).await.map(Answer::$name)
                         })*
                     }
                 };
@@ -164,16 +164,16 @@ async fn send<C: WireCall, F: Future<Output = Result<Response<C::Response>, Stat
 }
 
 /// A request that tells the other server how long this one waits for the answer.
-fn patient<T>(message: T, patience: Duration) -> Request<T> {
+fn patient<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(patience);
+    request.set_timeout(timeout);
     request
 }
 
 /// Waits for the answer to a call that was sent or handed to a connection. Without an answer the outcome is unknown,
 /// unless the peer does not know the call.
 async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     peer: &str,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, PeerError> {
@@ -185,9 +185,9 @@ async fn within<T>(
         }
         _ => unknown(status.message().to_owned()),
     };
-    match tokio::time::timeout(patience, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(answered) => answered.map_err(unanswered),
-        Err(_) => Err(unknown(format!("there was none within {patience:?}"))),
+        Err(_) => Err(unknown(format!("there was none within {timeout:?}"))),
     }
 }
 

@@ -54,8 +54,8 @@ macro_rules! rpcs {
 }
 pub(crate) use rpcs;
 
-/// The calling server measures the time of a call, so the called one has no use for its patience.
-const NO_PATIENCE: Duration = Duration::ZERO;
+/// The calling server measures the time of a call, so the called one has no use for its timeout.
+const ZERO_TIMEOUT: Duration = Duration::ZERO;
 
 /// Whose part of a connection's calls a call takes. Clients cannot take the part of the cluster.
 pub(crate) enum Share<'a, A> {
@@ -145,7 +145,7 @@ impl WireCall for Propose {
         |call| v1::ProposeRequest { command: call.command.encode().into() };
         |answer| convert::wire_propose_answer(answer);
         |_, wire| match Command::decode(&wire.command) {
-            Ok(command) => Ok(Self { command, patience: NO_PATIENCE }),
+            Ok(command) => Ok(Self { command, timeout: ZERO_TIMEOUT }),
             Err(_) => Err(Malformed { field: "command" }),
         };
         |wire| Ok(convert::propose_answer(wire));
@@ -199,7 +199,7 @@ impl WireCall for ForKeeper<SetCursor> {
     wire! { ForwardedSetCursor -> SetCursorAnswer;
         |call| convert::wire_set_cursor(call.request, call.known);
         |outcome| convert::wire_set_cursor_answer(outcome);
-        |_, wire| convert::set_cursor(wire).map(|(request, known)| Self { request, known, patience: NO_PATIENCE });
+        |_, wire| convert::set_cursor(wire).map(|(request, known)| Self { request, known, timeout: ZERO_TIMEOUT });
         |wire| convert::set_cursor_answer(wire);
     }
 
@@ -212,7 +212,7 @@ impl WireCall for ForKeeper<FetchCursor> {
     wire! { ForwardedFetchCursor -> FetchCursorAnswer;
         |call| convert::wire_fetch_cursor(call.request, call.known);
         |outcome| convert::wire_fetch_cursor_answer(outcome);
-        |_, wire| convert::fetch_cursor(wire).map(|(request, known)| Self { request, known, patience: NO_PATIENCE });
+        |_, wire| convert::fetch_cursor(wire).map(|(request, known)| Self { request, known, timeout: ZERO_TIMEOUT });
         |wire| convert::fetch_cursor_answer(wire);
     }
 
@@ -227,7 +227,7 @@ impl WireCall for ForLeader {
     wire! { FetchRequest -> FetchAnswer;
         |call| convert::wire_fetch(&call.fetch);
         |answer| convert::wire_fetch_answer(answer);
-        |_, wire| convert::fetch(&wire).map(|fetch| Self { fetch, owner: None, patience: NO_PATIENCE });
+        |_, wire| convert::fetch(&wire).map(|fetch| Self { fetch, owner: None, timeout: ZERO_TIMEOUT });
         |wire| Ok(convert::fetch_answer(wire));
     }
 

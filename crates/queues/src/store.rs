@@ -84,7 +84,7 @@ impl Slots {
 impl Machine for Store {
     type Answer = ();
     const TABLE: &'static SharedTable = &MEMORY;
-    const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
     const FOLLOWS_LOG: bool = false;
     const NEEDS_ALL_RECORDS: bool = true;
     const NEEDS_ORDER: bool = true;

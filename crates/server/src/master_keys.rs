@@ -22,7 +22,7 @@ const VARIABLE_KEY_ID: &str = "environment";
 /// The largest list of keys, in bytes. Real lists are much smaller.
 const LIST_BYTES_MAX: u64 = 64 * 1024;
 /// The time limit for a source. The start of the server waits for it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Invalid keys. Every error text is one line that tells the user what to do, and none contains a key.
 #[derive(Debug, Error)]
@@ -63,13 +63,13 @@ impl MasterKeySources {
         });
         let file = self.file.iter().map(|path| {
             let from = path.clone();
-            let read = within(PATIENCE, move || File::open(from).and_then(read_list));
+            let read = within(TIMEOUT, move || File::open(from).and_then(read_list));
             let read = read.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
             let list = read.map_err(|error| MasterKeysError::File { path: path.clone(), error })?;
             parse("encryption.key.file", &list)
         });
         let command = self.command.iter().map(|command| {
-            let list = run(command, PATIENCE).map_err(|reason| MasterKeysError::Command { reason })?;
+            let list = run(command, TIMEOUT).map_err(|reason| MasterKeysError::Command { reason })?;
             parse("encryption.key.command", &list)
         });
         variable.chain(file).chain(command)
@@ -97,25 +97,25 @@ fn read_list(from: impl io::Read) -> io::Result<Zeroizing<String>> {
 
 /// Runs the command and returns what it prints to standard output. Its standard error is that of the server. If it
 /// takes too long, it is killed with all processes that it has started.
-fn run(command: &str, patience: Duration) -> Result<Zeroizing<String>, String> {
+fn run(command: &str, timeout: Duration) -> Result<Zeroizing<String>, String> {
     tracing::info!("running the command that prints master keys");
     let mut shell = Command::new("sh");
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);
     let child = shell.spawn().map_err(|error| error.to_string())?;
     let group = Pid::from_child(&child);
-    within(patience, move || finish(child)).unwrap_or_else(|| {
+    within(timeout, move || finish(child)).unwrap_or_else(|| {
         // The command may have ended in this moment.
         let _ = kill_process_group(group, Signal::KILL);
-        Err(format!("it took longer than {} s", patience.as_secs()))
+        Err(format!("it took longer than {} s", timeout.as_secs()))
     })
 }
 
-/// Runs a function that may block forever. `None` if it takes longer than `patience`.
-fn within<T: Send + 'static>(patience: Duration, act: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+/// Runs a function that may block forever. `None` if it takes longer than `timeout`.
+fn within<T: Send + 'static>(timeout: Duration, act: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (ended, end) = mpsc::channel();
     // The receiver may be gone.
     std::thread::spawn(move || drop(ended.send(act())));
-    end.recv_timeout(patience).ok()
+    end.recv_timeout(timeout).ok()
 }
 
 fn finish(mut child: Child) -> Result<Zeroizing<String>, String> {

@@ -26,7 +26,7 @@ const PROOF_SLOT: Slot = 0;
 /// Without the record, a new coordinator only writes the markers again.
 const ENDED_DELAY: Millis = 1000;
 /// How long a request waits for the markers of a transaction.
-const MARKERS_PATIENCE: Millis = 1000;
+const MARKERS_TIMEOUT: Millis = 1000;
 /// How many names expire at once. Their records delay those of requests.
 const EXPIRED_MAX: usize = 256;
 
@@ -70,7 +70,7 @@ impl Machine for Coordinator {
         unit: "bytes",
         remedy: "names that are idle for an hour make room by themselves; see `liftbridge-admin transactions list`",
     };
-    const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
     const FOLLOWS_LOG: bool = false;
     /// Without the record of a commit, it would abort that transaction.
     const NEEDS_ALL_RECORDS: bool = true;
@@ -176,7 +176,7 @@ impl Coordinator {
     pub fn await_markers(&mut self, id: Option<ProducerId>, ticket: Ticket) {
         match id.and_then(|id| self.table.with_id(id)).filter(|name| matches!(name.phase, Phase::Ending(_))) {
             Some(name) => {
-                _ = self.waiting.insert(ticket, (self.table.slot_for(&name.name), self.now + MARKERS_PATIENCE))
+                _ = self.waiting.insert(ticket, (self.table.slot_for(&name.name), self.now + MARKERS_TIMEOUT))
             }
             None => self.effects.answers.push((ticket, Woken::Complete)),
         }

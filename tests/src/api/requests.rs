@@ -32,15 +32,15 @@ pub fn publish(stream: &str, partition: i32, text: &str) -> wire::PublishRequest
     }
 }
 
-/// A request to publish a text to a subject under `ALL`, with a deadline of `patience` for the ack.
-pub fn message(subject: &str, text: &str, patience: Duration) -> tonic::Request<wire::PublishToSubjectRequest> {
+/// A request to publish a text to a subject under `ALL`, with a deadline of `timeout` for the ack.
+pub fn message(subject: &str, text: &str, timeout: Duration) -> tonic::Request<wire::PublishToSubjectRequest> {
     let mut request = tonic::Request::new(wire::PublishToSubjectRequest {
         value: Bytes::copy_from_slice(text.as_bytes()),
         subject: subject.to_owned(),
         ack_policy: wire::AckPolicy::All.into(),
         ..Default::default()
     });
-    request.set_timeout(patience);
+    request.set_timeout(timeout);
     request
 }
 

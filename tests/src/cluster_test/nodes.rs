@@ -126,16 +126,16 @@ impl Nodes {
     }
 
     /// Waits until every server reports a leader and in-sync replicas for every partition. With `is_quiet`, all
-    /// copies also have to end at the same offset. Fails after `patience`, with the last obstacle.
-    pub(super) async fn whole(&self, patience: Duration, is_quiet: bool) -> Result<(), Failure> {
-        let until = Instant::now() + patience;
+    /// copies also have to end at the same offset. Fails after `timeout`, with the last obstacle.
+    pub(super) async fn whole(&self, timeout: Duration, is_quiet: bool) -> Result<(), Failure> {
+        let until = Instant::now() + timeout;
         let mut asking = tokio::time::interval(ASK_EVERY);
         loop {
             asking.tick().await;
             let views = join_all(self.all.iter().map(|node| view(node.addresses.api, &self.stream))).await;
             let Some(why) = self.trouble(&views, is_quiet) else { return Ok(()) };
             if Instant::now() >= until {
-                return Err(Failure(format!("not whole again within {patience:?}: {why}")));
+                return Err(Failure(format!("not whole again within {timeout:?}: {why}")));
             }
         }
     }

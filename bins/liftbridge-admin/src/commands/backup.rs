@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note, printable, table};
 use crate::values;
 
-const WARNING_PATIENCE: Duration = Duration::from_secs(5);
+const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time, `create` names the transactions that it may be waiting for, and so many at most.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 10;
@@ -87,7 +87,7 @@ async fn name_open_transactions(client: &Client) {
 
 /// The backups, for a warning. `None` if they cannot be listed soon.
 pub(super) async fn listed_soon(client: &Client) -> Option<Vec<Backup>> {
-    let mut backups = tokio::time::timeout(WARNING_PATIENCE, client.archive().list_backups()).await.ok()?.ok()?;
+    let mut backups = tokio::time::timeout(WARNING_TIMEOUT, client.archive().list_backups()).await.ok()?.ok()?;
     // The other pins have no time.
     backups.retain(|backup| backup.time > 0);
     Some(backups)

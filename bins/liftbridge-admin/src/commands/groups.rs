@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note, printable};
 
 /// How long a command about one of Liftbridge's groups looks for a Kafka group of the same name.
-const NAMESAKE_PATIENCE: Duration = Duration::from_secs(1);
+const NAMESAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupsCommand {
@@ -71,7 +71,7 @@ impl GroupArguments {
         if client.describe_group(group).await?.is_none() && client.list_group_positions(group).await?.is_empty() {
             return Ok(client.describe_kafka_group(group).await?.map_or(Meant::Own, |it| Meant::Kafka(Some(it))));
         }
-        if let Ok(Ok(Some(_))) = tokio::time::timeout(NAMESAKE_PATIENCE, client.describe_kafka_group(group)).await {
+        if let Ok(Ok(Some(_))) = tokio::time::timeout(NAMESAKE_TIMEOUT, client.describe_kafka_group(group)).await {
             note!(
                 "note: this is Liftbridge's group `{}`. Kafka's clients have one too: choose it with --kafka",
                 printable(group)

@@ -17,7 +17,7 @@ use crate::values;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the command waits for a takeover, or for a switch to be given up.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LinksCommand {
@@ -176,12 +176,12 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
         }
         LinksCommand::Switch { named, within } => {
             let begun = links.change(&named.streams, LinkChange::Switch(within)).await?;
-            until_writable(&links, begun, within.saturating_add(PATIENCE)).await?
+            until_writable(&links, begun, within.saturating_add(TIMEOUT)).await?
         }
         LinksCommand::Takeover { named, skip_offsets, confirmation } => {
             confirmation
                 .confirm_after(&text(&links.plan_takeover(&named.streams).await?), "take these streams over")?;
-            until_writable(&links, links.change(&named.streams, LinkChange::Takeover(skip_offsets)).await?, PATIENCE)
+            until_writable(&links, links.change(&named.streams, LinkChange::Takeover(skip_offsets)).await?, TIMEOUT)
                 .await?
         }
         LinksCommand::Rejoin(named) => links.change(&named.streams, LinkChange::Rejoin).await?,
@@ -204,7 +204,7 @@ fn text(changed: &LinkChanged) -> String {
 }
 
 /// The controller carries a switch or a takeover out, also if this command ends.
-async fn until_writable(links: &Links, mut begun: LinkChanged, patience: Duration) -> Result<LinkChanged, Failure> {
+async fn until_writable(links: &Links, mut begun: LinkChanged, timeout: Duration) -> Result<LinkChanged, Failure> {
     let began = Instant::now();
     loop {
         let mut rows = links.status().await?;
@@ -223,7 +223,7 @@ async fn until_writable(links: &Links, mut begun: LinkChanged, patience: Duratio
         if let Some((row, note)) = given_up {
             return Err(Failure::Handover(printable(&format!("`{}`: {note}", row.stream))));
         }
-        if began.elapsed() > patience {
+        if began.elapsed() > timeout {
             return Err(Failure::Handover("it has not finished yet, and goes on: see `links status`".to_owned()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

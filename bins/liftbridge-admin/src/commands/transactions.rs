@@ -156,6 +156,6 @@ impl TransactionView {
 /// The transaction that holds the readers of a partition back. `None` also if the leader does not say so in time.
 pub(super) async fn oldest_open_in(client: &Client, stream: &str, partition: PartitionId) -> Option<TransactionInfo> {
     // The leader asks the coordinator for its name.
-    const PATIENCE: Duration = Duration::from_secs(3);
-    tokio::time::timeout(PATIENCE, client.transactions_open_in(stream, partition)).await.ok()?.ok()?.into_iter().next()
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    tokio::time::timeout(TIMEOUT, client.transactions_open_in(stream, partition)).await.ok()?.ok()?.into_iter().next()
 }

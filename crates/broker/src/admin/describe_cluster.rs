@@ -18,7 +18,7 @@ use crate::errors::{NotAgreed, RemoveMemberError};
 use crate::streams::LocalReplicas;
 
 /// How long a caller waits for the removal of a server to take effect. The removal goes on after that.
-const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl AdminCalls<'_> {
     /// The members of the cluster, the partitions in trouble, and the problems of this broker's own storage. It
@@ -70,7 +70,7 @@ impl AdminCalls<'_> {
             NotAgreed::Unavailable(reason) => RemoveMemberError::Metadata(reason),
         })?;
         // The cluster can safely lose another server only when the removed one no longer counts for a majority.
-        let _ = tokio::time::timeout_at(self.broker.end_of(REMOVAL_PATIENCE), self.voting_without(&id)).await;
+        let _ = tokio::time::timeout_at(self.broker.end_of(REMOVAL_TIMEOUT), self.voting_without(&id)).await;
         Ok(())
     }
 

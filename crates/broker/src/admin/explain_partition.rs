@@ -19,7 +19,7 @@ use crate::broker::AdminCalls;
 use crate::errors::ExplainError;
 
 /// How long a leader's worker may take to answer before it counts as stuck.
-const WORKER_PATIENCE: Duration = Duration::from_secs(2);
+const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AdminCalls<'_> {
     /// Explains why a partition commits records or does not. Only its leader can explain everything. Any broker can
@@ -112,7 +112,7 @@ impl AdminCalls<'_> {
         if let RunState::Offline { reason } = status.state {
             return Err(Obstacle::Offline { reason });
         }
-        let asked = tokio::time::timeout(WORKER_PATIENCE, replica.explain());
+        let asked = tokio::time::timeout(WORKER_TIMEOUT, replica.explain());
         let said = asked.await.map_err(|_| Obstacle::Busy)?.ok_or(Obstacle::NotBegun)?;
         let Explanation { high_watermark, log_end, .. } = said;
         Ok((ExplainedLog { high_watermark, log_end, ..log_of(&status) }, said))

@@ -27,9 +27,9 @@ use crate::streams::{CURSORS, LocalStream};
 /// For this long a measurement is used again.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// The longest time for finding the positions.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest time for asking the other servers in which streams groups have positions.
-const STREAMS_PATIENCE: Duration = Duration::from_millis(500);
+const STREAMS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most positions that one server measures.
 const POSITIONS_MAX: usize = 20_000;
 
@@ -127,7 +127,7 @@ impl AdminCalls<'_> {
             kept = self.broker.cursors().positions_of_groups(POSITIONS_MAX).await;
             self.find_kafka_positions(&mut of_kafka).await;
         };
-        found.is_partial = timeout(PATIENCE, finding).await.is_err() || of_kafka.is_partial;
+        found.is_partial = timeout(TIMEOUT, finding).await.is_err() || of_kafka.is_partial;
         if kept.covers_any() {
             found.is_partial |= !self.add_other_streams(&mut kept.groups).await;
         }
@@ -173,7 +173,7 @@ impl AdminCalls<'_> {
         let others =
             BTreeSet::from_iter(cursors.partitions.iter().filter_map(|it| it.leader()).filter(|it| *it != member.id));
         let ask =
-            async |other: BrokerId| timeout(STREAMS_PATIENCE, member.ask(&other, AskGroupStreams)).await.ok()?.ok();
+            async |other: BrokerId| timeout(STREAMS_TIMEOUT, member.ask(&other, AskGroupStreams)).await.ok()?.ok();
         let answers = join_all(others.into_iter().map(ask)).await;
         let has_all = answers.iter().all(Option::is_some);
         for GroupStream { group, stream } in answers.into_iter().flatten().flatten() {

@@ -21,7 +21,7 @@ use crate::reports::{
 use crate::streams::LocalStream;
 
 /// How long a report waits for a change that the asking server has carried out already.
-const CATCH_UP_PATIENCE: Duration = Duration::from_millis(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A server's report. `Ok(None)` = it answers, and its release has no reports.
 pub type Reported = Result<Option<Box<ServerReport>>, PeerError>;
@@ -82,7 +82,7 @@ impl AdminCalls<'_> {
             ..ServerReport::default()
         };
         if topic != ReportTopic::Server {
-            member.agreement.catch_up_to(index, CATCH_UP_PATIENCE).await;
+            member.agreement.catch_up_to(index, CATCH_UP_TIMEOUT).await;
         }
         match topic {
             ReportTopic::Server => {}

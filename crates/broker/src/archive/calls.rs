@@ -11,7 +11,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{Offset, Timestamp};
 use tokio::time::Instant;
 
-use super::checkpoints::{Checkpoint, ROUND_PATIENCE};
+use super::checkpoints::{Checkpoint, ROUND_TIMEOUT};
 use crate::archive_access::{DAMAGE, Task};
 use crate::broker::{AdminCalls, Broker};
 use crate::errors::ArchiveCallError;
@@ -19,11 +19,11 @@ use crate::node::Node;
 use crate::streams::is_reserved;
 
 /// The first backup of a large cluster uploads everything.
-const UPLOAD_PATIENCE: Duration = Duration::from_hours(24);
+const UPLOAD_TIMEOUT: Duration = Duration::from_hours(24);
 /// How often a round is repeated because leaders or schemas have changed.
 const ROUNDS_MAX: usize = 3;
 /// A new cluster begins its archive just after its start. A request waits so long for that.
-const BEGIN_PATIENCE: Duration = Duration::from_secs(10);
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A change of the archive. The variants are for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl AdminCalls<'_> {
     /// When the store fails.
     pub async fn sweep_archive(self, _request: Authorized<ChangeArchive>) -> Result<Swept, ArchiveCallError> {
         self.node.own_folder().await?;
-        let catalogue = self.node.run_round(false, Vec::new(), ROUND_PATIENCE).await?.catalogue;
+        let catalogue = self.node.run_round(false, Vec::new(), ROUND_TIMEOUT).await?.catalogue;
         self.node.write_catalogue(&catalogue).await?;
         self.node.sweep(&catalogue).await
     }
@@ -196,9 +196,9 @@ impl AdminCalls<'_> {
 impl Node {
     async fn own_folder(self: &Arc<Self>) -> Result<Folder, ArchiveCallError> {
         Broker::of(Arc::clone(self)).check_level(ARCHIVE_LEVEL)?;
-        let (access, patience_end) = (&self.replicas.archive, Instant::now() + BEGIN_PATIENCE);
+        let (access, deadline) = (&self.replicas.archive, Instant::now() + BEGIN_TIMEOUT);
         let is_beginning = || access.config.url.is_some() && self.member.metadata.state().archive_location().is_none();
-        while is_beginning() && Instant::now() < patience_end {
+        while is_beginning() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let agreed = self.member.metadata.state().archive_location().cloned();
@@ -216,13 +216,13 @@ impl Node {
     /// A round that is repeated if leaders change during it, or the schemas during that of a backup.
     async fn complete_round(self: &Arc<Self>, is_backup: bool) -> Result<Checkpoint, ArchiveCallError> {
         for _ in 1..ROUNDS_MAX {
-            let checkpoint = self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await?;
+            let checkpoint = self.run_round(is_backup, Vec::new(), UPLOAD_TIMEOUT).await?;
             let needs_schemas = is_backup && checkpoint.gap.is_none();
             if !checkpoint.has_moved && (!needs_schemas || self.has_all_schemas(&checkpoint.catalogue).await) {
                 return Ok(checkpoint);
             }
         }
-        self.run_round(is_backup, Vec::new(), UPLOAD_PATIENCE).await
+        self.run_round(is_backup, Vec::new(), UPLOAD_TIMEOUT).await
     }
 
     /// Whether a catalogue has the whole registry as it is now. Leaders upload at different moments, so a message may
@@ -266,7 +266,7 @@ impl Node {
         let damaged = Vec::from_iter(verified.damaged.iter().copied());
         let has_archive = self.member.metadata.state().archive_location().is_some();
         for some in damaged.chunks(ARCHIVE_ITEMS_MAX).filter(|_| has_archive) {
-            self.run_round(false, some.to_vec(), ROUND_PATIENCE).await?;
+            self.run_round(false, some.to_vec(), ROUND_TIMEOUT).await?;
         }
         Ok(verified)
     }

@@ -17,9 +17,9 @@ use crate::streams::Inflow;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// A regular catalogue waits so long for the slowest server.
-pub(super) const ROUND_PATIENCE: Duration = Duration::from_mins(10);
+pub(super) const ROUND_TIMEOUT: Duration = Duration::from_mins(10);
 /// A server that has just started announces itself within this time.
-const ANNOUNCE_PATIENCE: Duration = Duration::from_secs(5);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A deleted stream can be restored for this long.
 const HISTORY: Duration = Duration::from_hours(48);
 /// A sweep reads every catalogue.
@@ -36,18 +36,18 @@ pub(super) struct Checkpoint {
 }
 
 impl Node {
-    /// Requests a round, and waits for all servers for `patience` at most.
+    /// Requests a round, and waits for all servers for `timeout` at most.
     pub(super) async fn run_round(
         &self,
         is_backup: bool,
         damaged: Vec<ObjectId>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Checkpoint, ArchiveCallError> {
         let (time, began) = (self.replicas.clock.now(), Instant::now());
         let command = Command::Archive(ArchiveCommand::RequestRound { is_backup, damaged });
-        let request = self.member.agreement.reach_by(command, began + ANNOUNCE_PATIENCE).await?;
+        let request = self.member.agreement.reach_by(command, began + ANNOUNCE_TIMEOUT).await?;
         loop {
-            if let Some(checkpoint) = self.checkpoint(request, time, began.elapsed(), patience) {
+            if let Some(checkpoint) = self.checkpoint(request, time, began.elapsed(), timeout) {
                 return Ok(checkpoint);
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -60,7 +60,7 @@ impl Node {
         request: LogIndex,
         time: Timestamp,
         waited: Duration,
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<Checkpoint> {
         let (index, state) = (self.member.agreement.carried_out(), self.member.metadata.state());
         let (mut gap, is_running) = (None, self.member.lifecycle.is_running());
@@ -68,10 +68,10 @@ impl Node {
             let trouble = match state.archive().uploaders.get(id) {
                 Some(uploader) if uploader.answer.request >= request => uploader.answer.trouble.clone(),
                 Some(uploader) if uploader.writer.incarnation == broker.incarnation => {
-                    Some((waited > patience || !is_running).then_some("its uploads have not ended")?.to_owned())
+                    Some((waited > timeout || !is_running).then_some("its uploads have not ended")?.to_owned())
                 }
                 _ => {
-                    Some((waited > ANNOUNCE_PATIENCE).then_some("it does not upload, see `archive status`")?.to_owned())
+                    Some((waited > ANNOUNCE_TIMEOUT).then_some("it does not upload, see `archive status`")?.to_owned())
                 }
             };
             gap = gap.or(trouble.map(|trouble| format!("server `{id}`: {trouble}")));
@@ -159,7 +159,7 @@ pub(super) async fn keep_schedule(weak: Weak<Node>) {
         if before == present || node.member.metadata.state().archive_location().is_none() {
             continue;
         }
-        let Ok(Checkpoint { catalogue, .. }) = node.run_round(false, Vec::new(), ROUND_PATIENCE).await else {
+        let Ok(Checkpoint { catalogue, .. }) = node.run_round(false, Vec::new(), ROUND_TIMEOUT).await else {
             continue;
         };
         let is_same = |it: &Catalogue| it.streams == catalogue.streams && it.access == catalogue.access;

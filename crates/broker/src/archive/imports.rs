@@ -17,7 +17,7 @@ use crate::streams::Inflow;
 use crate::streams::is_reserved;
 
 /// How long a request waits for the commit of an earlier one.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Create a stream for an import, or continue an interrupted one.
 #[derive(Clone, Debug)]
@@ -106,7 +106,7 @@ impl AdminCalls<'_> {
         while let changed = pin!(published.changed())
             && published.seen().high_watermark < end
         {
-            tokio::time::timeout(COMMIT_PATIENCE, changed).await.map_err(|_| not_led())?;
+            tokio::time::timeout(COMMIT_TIMEOUT, changed).await.map_err(|_| not_led())?;
         }
         Ok(end)
     }

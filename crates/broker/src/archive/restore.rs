@@ -24,7 +24,7 @@ use plan::{Plan, Planned};
 use schemas::Schemas;
 
 /// How long the answer waits for copies. They go on afterwards.
-const COPY_PATIENCE: Duration = Duration::from_secs(60);
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What becomes of the old objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +152,7 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan, schemas: Schemas) -> Result<Ve
             closed.err().map(|error| format!("the streams are restored, but the archive is not adopted: {error}")),
         );
     }
-    let copy_end = Instant::now() + COPY_PATIENCE;
+    let copy_end = Instant::now() + COPY_TIMEOUT;
     for planned in plan.streams.iter().filter(|_| !is_mount) {
         notes.extend(finish(node, &planned.stream, copy_end).await?);
     }

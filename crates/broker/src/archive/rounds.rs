@@ -25,9 +25,9 @@ const PROBE_INTERVAL: Duration = Duration::from_hours(1);
 /// Only partitions with so many waiting bytes take part in the rounds between two requested ones.
 const BUSY_BYTES_MIN: u64 = 1024 * 1024;
 /// How long a requested round waits for new leaders.
-const LEADER_PATIENCE: Duration = Duration::from_secs(10);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a backup waits for a transaction.
-const TRANSACTION_PATIENCE: Duration = Duration::from_mins(16);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(16);
 
 /// The state of the task.
 struct Uploader {
@@ -141,7 +141,7 @@ impl Uploader {
     async fn await_transactions(&mut self, node: &Node, mut open: Vec<Led>, orders: &Orders) -> Option<String> {
         let (began, mut last_whole) = (Instant::now(), Instant::now());
         while !open.is_empty() {
-            if began.elapsed() > TRANSACTION_PATIENCE {
+            if began.elapsed() > TRANSACTION_TIMEOUT {
                 return Some("a transaction stays open: see `transactions list`".to_owned());
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -218,14 +218,14 @@ async fn upload(
     open: &mut Vec<Led>,
     orders: &Orders,
 ) -> Result<Option<String>, ArchiveError> {
-    let (mut round, patience_end) = (uploads.begin(node), Instant::now() + LEADER_PATIENCE);
+    let (mut round, deadline) = (uploads.begin(node), Instant::now() + LEADER_TIMEOUT);
     let mut held_back = Vec::new();
     while !open.is_empty() && node.member.lifecycle.is_running() {
         let mut is_waiting = true;
         for mut led in std::mem::take(open) {
             match led.add_to(&mut round, node, orders).await? {
                 Progress::Done => continue,
-                Progress::NotReady if Instant::now() > patience_end => {
+                Progress::NotReady if Instant::now() > deadline => {
                     round
                         .trouble
                         .get_or_insert_with(|| "a leader waits for its replicas, so it cannot upload".to_owned());

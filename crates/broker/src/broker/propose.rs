@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{Command, LogIndex, ProposeError};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::cluster::{PATIENCE, Patience};
+use crate::cluster::{CallTimeout, TIMEOUT};
 use crate::errors::NotAgreed;
 
 /// The answer is sent this long before the caller's deadline, because it takes time to arrive.
@@ -20,24 +20,25 @@ impl Broker {
     /// shortly before, with the reason. `None` = the caller set no deadline.
     #[must_use]
     pub fn answering_by(&self, deadline: Option<Instant>) -> Self {
-        let until =
-            |deadline: Instant| Patience::Until(deadline - notice(deadline.saturating_duration_since(Instant::now())));
-        Self { patience: deadline.map_or(Patience::Unsaid, until), ..self.clone() }
+        let until = |deadline: Instant| {
+            CallTimeout::Until(deadline - notice(deadline.saturating_duration_since(Instant::now())))
+        };
+        Self { timeout: deadline.map_or(CallTimeout::Unset, until), ..self.clone() }
     }
 
     /// The same broker for a caller that waits this long for each answer.
     #[must_use]
     pub fn answering_within(&self, time: Duration) -> Self {
-        Self { patience: Patience::Each(time - notice(time)), ..self.clone() }
+        Self { timeout: CallTimeout::Each(time - notice(time)), ..self.clone() }
     }
 
-    /// The latest end of an operation that may take `patience` at most.
-    pub(crate) fn end_of(&self, patience: Duration) -> Instant {
+    /// The latest end of an operation that may take `timeout` at most.
+    pub(crate) fn end_of(&self, timeout: Duration) -> Instant {
         let now = Instant::now();
-        match self.patience {
-            Patience::Unsaid => now + patience,
-            Patience::Until(end) => end.min(now + patience),
-            Patience::Each(time) => now + time.min(patience),
+        match self.timeout {
+            CallTimeout::Unset => now + timeout,
+            CallTimeout::Until(end) => end.min(now + timeout),
+            CallTimeout::Each(time) => now + time.min(timeout),
         }
     }
 
@@ -48,7 +49,7 @@ impl Broker {
 
     /// Like [`Self::reach`]. Returns the command's index in the log.
     pub(crate) async fn reach_at(&self, command: Command) -> Result<LogIndex, NotAgreed> {
-        let reached = self.node.member.agreement.reach_by(command, self.end_of(PATIENCE)).await;
+        let reached = self.node.member.agreement.reach_by(command, self.end_of(TIMEOUT)).await;
         reached.map_err(|error| match error {
             ProposeError::Rejected(rejection) => NotAgreed::Rejected(rejection),
             ProposeError::Unavailable(reason) => NotAgreed::Unavailable(self.node.member.unavailable(reason)),

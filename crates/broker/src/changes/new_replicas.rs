@@ -11,13 +11,13 @@ use crate::broker::StreamCalls;
 use crate::errors::NotAgreed;
 
 /// How long to wait for other servers. From being let in to being in sync, a server takes about a second.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl StreamCalls<'_> {
     /// Creates a stream. If it needs more servers than have registered, and enough servers were let in, this waits
     /// for them.
     pub(crate) async fn create_with_new_servers(self, command: Command) -> Result<(), NotAgreed> {
-        let end = self.broker.end_of(PATIENCE);
+        let end = self.broker.end_of(TIMEOUT);
         let created = self.broker.reach(command.clone()).await;
         let Err(NotAgreed::Rejected(Rejection::TooManyReplicas { factor, .. })) = created else { return created };
         let needed = usize::try_from(factor).unwrap_or(usize::MAX);
@@ -40,7 +40,7 @@ impl StreamCalls<'_> {
             })
         };
         // The stream exists in any case, so the result does not matter.
-        self.wait_until(self.broker.end_of(PATIENCE), has_enough).await;
+        self.wait_until(self.broker.end_of(TIMEOUT), has_enough).await;
     }
 
     /// Waits until the committed state, as far as this node has carried it out, is as wanted. Returns whether it is.

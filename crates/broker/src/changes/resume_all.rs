@@ -11,7 +11,7 @@ use crate::errors::NotAgreed;
 use crate::streams::LocalStream;
 
 /// How long the publish waits for the other partitions. After that it is stored anyway.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a failed attempt a publish may try again.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -35,7 +35,7 @@ impl StreamCalls<'_> {
             });
         });
         // The task fails only when its runtime shuts down.
-        let _ = tokio::time::timeout(PATIENCE, resuming).await;
+        let _ = tokio::time::timeout(TIMEOUT, resuming).await;
     }
 
     async fn resume_paused(self, stream: &LocalStream) -> Result<(), NotAgreed> {

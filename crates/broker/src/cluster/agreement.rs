@@ -18,8 +18,8 @@ use crate::peers::{PeerError, Peers};
 use crate::rules::{AfterAttempt, Attempts, Proposer, no_controller, proposer};
 
 /// How long a caller looks for a controller, and waits for the answer of a controller on another server. Clients with
-/// more patience do not wait longer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// a longer timeout do not wait longer.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Proposes commands to the controller and waits for the result.
 #[derive(Debug)]
 pub(crate) struct Agreement {
@@ -46,7 +46,7 @@ impl Agreement {
     /// Proposes `command`. Returns when it is committed and carried out on this node. If the caller stops waiting,
     /// the command may still be committed.
     pub(crate) async fn reach(&self, command: Command) -> Result<(), ProposeError> {
-        self.reach_by(command, Instant::now() + PATIENCE).await.map(drop)
+        self.reach_by(command, Instant::now() + TIMEOUT).await.map(drop)
     }
 
     /// Like [`Self::reach`], but looks for no controller after `end`. Returns the command's index in the log.
@@ -58,7 +58,7 @@ impl Agreement {
 
     /// Proposes `command`. Returns its index in the log as soon as it is committed.
     pub(crate) async fn agree(&self, command: Command) -> Result<LogIndex, ProposeError> {
-        self.agree_by(command, Instant::now() + PATIENCE).await
+        self.agree_by(command, Instant::now() + TIMEOUT).await
     }
 
     async fn agree_by(&self, command: Command, end: Instant) -> ProposalOutcome {
@@ -99,9 +99,9 @@ impl Agreement {
         self.carried_out.beyond(index).await
     }
 
-    /// Waits until this node has carried out everything up to `index`, for `patience` at most.
-    pub(crate) async fn catch_up_to(&self, index: LogIndex, patience: Duration) {
-        let end = Instant::now() + patience;
+    /// Waits until this node has carried out everything up to `index`, for `timeout` at most.
+    pub(crate) async fn catch_up_to(&self, index: LogIndex, timeout: Duration) {
+        let end = Instant::now() + timeout;
         let mut done = self.carried_out();
         while done < index {
             match tokio::time::timeout_at(end, self.carried_out_after(done)).await {
@@ -126,8 +126,8 @@ impl Agreement {
     }
 
     async fn propose_there(&self, controller: &BrokerId, command: Command, end: Instant) -> ProposalOutcome {
-        let patience = end.saturating_duration_since(Instant::now());
-        match self.peers.ask(controller, Propose { command, patience }).await {
+        let timeout = end.saturating_duration_since(Instant::now());
+        match self.peers.ask(controller, Propose { command, timeout }).await {
             Ok(ProposeAnswer::Agreed(index)) => Ok(index),
             Ok(ProposeAnswer::Rejected(rejection)) => Err(rejection.into()),
             Ok(ProposeAnswer::NotController) | Err(PeerError::NotSent { .. }) => Err(no_controller()),

@@ -18,7 +18,7 @@ use crate::rules::REMOVED;
 const FEATURE_LEVEL_MIN: u32 = 1;
 
 /// How long another server may take to answer. It only looks up what it knows.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of rounds. Each round asks the controllers that servers of the round before have named. The controller
 /// may have changed since those servers heard of it.
 const ROUNDS_MAX: usize = 3;
@@ -63,7 +63,7 @@ pub(crate) async fn ask(member: &Arc<ClusterMember>, question: &Question, mut ad
         let mut answers = JoinSet::new();
         for address in std::mem::take(&mut addresses).into_iter().filter(|address| asked.insert(address.clone())) {
             let (peers, request) = (Arc::clone(&member.peers), request.clone());
-            answers.spawn(async move { tokio::time::timeout(PATIENCE, peers.join(&address, request)).await });
+            answers.spawn(async move { tokio::time::timeout(TIMEOUT, peers.join(&address, request)).await });
         }
         while let Some(answer) = answers.join_next().await {
             match answer {

@@ -14,9 +14,9 @@ use crate::node::Node;
 use crate::streams::LocalPartition;
 
 /// How long the other brokers may take to become leaders.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it may take to commit the accepted messages before that.
-const SETTLING_PATIENCE: Duration = Duration::from_secs(2);
+const SETTLING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often to check whether they are committed, and how many checks in a row must succeed. The message that was
 /// accepted last may not have reached the log at the first check.
 const SETTLING_LOOK: Duration = Duration::from_millis(4);
@@ -49,7 +49,7 @@ impl QueuedPartitions {
                 });
             }
         };
-        timeout(SETTLING_PATIENCE, settled).await.is_ok()
+        timeout(SETTLING_TIMEOUT, settled).await.is_ok()
     }
 
     /// Call this before asking the cluster for another leader.
@@ -87,7 +87,7 @@ impl LeadershipCalls<'_> {
         // Publishes that are not committed by then end with an error that says so.
         held.settle().await;
         held.give_away();
-        let handed_over = timeout(PATIENCE, async {
+        let handed_over = timeout(TIMEOUT, async {
             let life = node.member.broker_life();
             if let Err(error) = node.member.agreement.reach(Command::FenceBroker(life)).await {
                 tracing::warn!(%error, "could not tell the other servers that this server is stopping");
@@ -114,7 +114,7 @@ impl LeadershipCalls<'_> {
             return;
         }
         held.give_away();
-        let moved = timeout(PATIENCE, self.node.member.agreement.reach(Command::MoveLeader(command.clone()))).await;
+        let moved = timeout(TIMEOUT, self.node.member.agreement.reach(Command::MoveLeader(command.clone()))).await;
         if !matches!(moved, Ok(Ok(()))) {
             tracing::debug!(stream = %name.stream, partition = %name.partition, %to, ?moved,
                 "a leadership was not given back");

@@ -16,11 +16,11 @@ use crate::config::ScrubConfig;
 use crate::streams::LocalReplicas;
 
 /// The longest wait before the first round: a server that has just started has more urgent work.
-const START_PATIENCE: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Scrubs in rounds until the node stops.
 pub(crate) async fn scrub_in_rounds(replicas: Weak<LocalReplicas>, config: ScrubConfig) {
-    let mut due = Instant::now() + config.interval.min(START_PATIENCE);
+    let mut due = Instant::now() + config.interval.min(START_TIMEOUT);
     let mut partitions_skipped: usize = rand::random_range(0..=usize::MAX);
     while scrub_after(due, &replicas, config, partitions_skipped).await.is_some() {
         due = (due + config.interval).max(Instant::now());

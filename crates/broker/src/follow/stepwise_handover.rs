@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_metadata_raft::{Command, MoveLeader, OPERATIONS_LEVEL, ProposeError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::handover::{PATIENCE, QueuedPartitions};
+use super::handover::{QueuedPartitions, TIMEOUT};
 use crate::broker::LeadershipCalls;
 
 /// The most moves in one entry of the metadata log. Each takes up to 600 bytes.
@@ -66,7 +66,7 @@ impl LeadershipCalls<'_> {
     async fn move_in_steps(self, pace: TransferPace, end: Instant) -> Result<(), ProposeError> {
         let member = &self.node.member;
         // A slow moment does not end the steps: an overloaded cluster needs them most.
-        let reach = async |command| timeout(PATIENCE, member.agreement.reach(command)).await.ok().transpose();
+        let reach = async |command| timeout(TIMEOUT, member.agreement.reach(command)).await.ok().transpose();
         while !member.is_cut_off() && reach(Command::AnnounceStop(member.broker_life())).await?.is_none() {}
         let (mut step_time, mut logged_batch, mut stuck) = (Duration::ZERO, 0, HashSet::new());
         let id_of = |one: &MoveLeader| (one.partition.stream_id, one.partition.partition);

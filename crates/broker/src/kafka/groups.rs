@@ -16,12 +16,12 @@ use liftbridge_types::{KAFKA_GROUPS, PartitionId, StreamId};
 use tokio::time::{Instant, sleep};
 
 use crate::broker::KafkaCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::own_streams::NoTable;
 use crate::streams::{GROUPS_OF_KAFKA, definition_of, is_half_restored};
 
 /// How long a move looks for the coordinator. Its client asks again.
-const MOVE_PATIENCE: Duration = Duration::from_secs(3);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause before the coordinator is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -121,16 +121,16 @@ impl KafkaCalls<'_> {
         let groups = self.make_groups_stream().await?;
         let (groups_partition, changes) = (partition_of_kafka_group(&group, &groups), changes.into_values().collect());
         let changes = KafkaOffsetChanges { groups_partition, source: OffsetSource::Operator, changes, owner };
-        self.change_offsets(&changes, MOVE_PATIENCE).await
+        self.change_offsets(&changes, MOVE_TIMEOUT).await
     }
 
     /// Hands changes to their coordinator. Asks again while the partition changes its leader, or is being loaded.
     pub(crate) async fn change_offsets(
         self,
         changes: &KafkaOffsetChanges,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), KafkaGroupsError> {
-        let (member, end) = (&self.node.member, Instant::now() + patience);
+        let (member, end) = (&self.node.member, Instant::now() + timeout);
         while Instant::now() < end && member.lifecycle.is_running() {
             let partition = PartitionId::from_wire(changes.groups_partition);
             let outcome = match partition.and_then(|id| self.broker.own_streams().keeper_of(GROUPS_OF_KAFKA, id)) {
@@ -149,7 +149,7 @@ impl KafkaCalls<'_> {
     pub(crate) async fn change_offsets_here(self, changes: KafkaOffsetChanges) -> Result<(), KafkaGroupsError> {
         // The id of a stream is the index of its creation. An offset in an unknown stream would not count.
         let newest = changes.changes.iter().map(|change| change.stream_id.get()).max().unwrap_or(0);
-        self.node.member.agreement.catch_up_to(LogIndex::new(newest), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(newest), CATCHING_UP_TIMEOUT).await;
         let groups = self.groups_in(changes.groups_partition).await?;
         groups.with(|groups| groups.change_offsets(changes, |name| self.id_of(name))).await?
     }

@@ -21,7 +21,7 @@ use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
-const COORDINATOR_PATIENCE: Duration = Duration::from_secs(3);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Who keeps a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -250,7 +250,7 @@ impl LinkCalls<'_> {
             }));
             let changes =
                 KafkaOffsetChanges { groups_partition, source: OffsetSource::Link(copy), changes, owner: None };
-            self.broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await?;
+            self.broker.kafka().change_offsets(&changes, COORDINATOR_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -35,8 +35,8 @@ enum ActivityError {
     NotAgreed(#[from] ProposeError),
     #[error(transparent)]
     NotPublished(#[from] PublishError),
-    #[error("an event was not acknowledged within {patience:?}")]
-    Late { patience: Duration },
+    #[error("an event was not acknowledged within {timeout:?}")]
+    Late { timeout: Duration },
 }
 
 /// Publishes activity for as long as this server is the controller. If `config` is `None`, it turns the recording
@@ -125,10 +125,10 @@ async fn publish_in_order(
 
 async fn publish(broker: &Broker, config: &ActivityConfig, event: &ActivityEvent) -> Result<(), ActivityError> {
     let message = Message { value: (config.encode)(event), ..Message::default() };
-    let patience = config.publish_timeout;
+    let timeout = config.publish_timeout;
     let publishing =
         broker.own_streams().publish_own(ACTIVITY.name, PartitionId::default(), message, config.ack_policy);
-    match tokio::time::timeout(patience, publishing).await {
+    match tokio::time::timeout(timeout, publishing).await {
         Ok(Ok(_acked)) => Ok(()),
         // This event can never be published and would block all later ones, so skip it.
         Ok(Err(error @ PublishError::TooLarge { .. })) => {
@@ -136,7 +136,7 @@ async fn publish(broker: &Broker, config: &ActivityConfig, event: &ActivityEvent
             Ok(())
         }
         Ok(Err(error)) => Err(error.into()),
-        Err(_late) => Err(ActivityError::Late { patience }),
+        Err(_late) => Err(ActivityError::Late { timeout }),
     }
 }
 

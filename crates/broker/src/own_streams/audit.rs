@@ -17,7 +17,7 @@ use crate::publish::Publisher;
 use crate::streams::{AUDIT, definition_of};
 
 /// How long the stream's creation and the acknowledgements may take together.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why audit records are not known to be in `__audit`. The caller can try again.
 #[derive(Debug, Error)]
@@ -35,7 +35,7 @@ pub enum AuditStreamError {
     #[error(transparent)]
     NotPublished(#[from] PublishError),
     /// No answer came in time.
-    #[error("the records were not acknowledged within {PATIENCE:?}")]
+    #[error("the records were not acknowledged within {TIMEOUT:?}")]
     Late,
 }
 
@@ -59,7 +59,7 @@ impl OwnStreamCalls<'_> {
                 None => Err(AuditStreamError::NotCreated("this server has not heard of it".to_owned())),
             }
         };
-        tokio::time::timeout(PATIENCE, publishing).await.unwrap_or(Err(AuditStreamError::Late))
+        tokio::time::timeout(TIMEOUT, publishing).await.unwrap_or(Err(AuditStreamError::Late))
     }
 
     async fn publish_lines(self, lines: &[Vec<u8>]) -> Result<(), PublishError> {

@@ -33,10 +33,10 @@ pub(crate) async fn make_own_stream(node: &Node, stream: CreateStream) -> Result
     }
 }
 
-/// Waits until a stream exists, for `patience` at most. Waits only if this server has to create it, because it is
+/// Waits until a stream exists, for `timeout` at most. Waits only if this server has to create it, because it is
 /// the controller or alone. The server is reported as ready after this, and its clients may need the stream.
-pub(crate) async fn wait_for_own_stream(node: &Node, is_there: impl Fn(&Node) -> bool, patience: Duration) {
-    let end = Instant::now() + patience;
+pub(crate) async fn wait_for_own_stream(node: &Node, is_there: impl Fn(&Node) -> bool, timeout: Duration) {
+    let end = Instant::now() + timeout;
     let makes_it = || node.member.standing.borrow().part == Part::Controller || node.member.standing.borrow().alone;
     let mut done = node.member.agreement.carried_out();
     while makes_it() && !is_there(node) {

@@ -144,7 +144,7 @@ mod tests {
     use crate::requests::Shutdown;
     use liftbridge_groups::cursors::{CursorName, SetCursor};
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     async fn start(volume: &MemoryVolume) -> Broker {
         let config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
@@ -176,7 +176,7 @@ mod tests {
             ))
             .await
             .unwrap();
-        broker.shutdown(Shutdown::Graceful(PATIENCE)).await;
+        broker.shutdown(Shutdown::Graceful(TIMEOUT)).await;
         let broker = start(&volume).await;
         let owners = || Vec::from_iter(broker.node.keepers.cursors.table_uses().into_iter().map(|it| it.owner));
         let is_read = async {
@@ -184,7 +184,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, is_read).await.expect("it is read ahead");
+        tokio::time::timeout(TIMEOUT, is_read).await.expect("it is read ahead");
         assert_eq!(owners(), [Some(ada)]);
         broker.shutdown(Shutdown::Fast).await;
     }

@@ -26,7 +26,7 @@ use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
 use crate::requests::{Fetch, FetchError, Fetched};
 
 /// How long a change of rules waits for the other servers to use it.
-pub const ACCESS_PATIENCE: Duration = Duration::from_secs(5);
+pub const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the controller to propose a command.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub struct Propose {
     /// The command.
     pub command: Command,
     /// How long the caller waits.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// Asks a partition's leader for the end of its log. The answer is `None` if the server does not lead it.
@@ -57,7 +57,7 @@ pub struct ForKeeper<R> {
     /// The id of the stream that has the cursor's stream name on the client's server.
     pub known: Option<StreamId>,
     /// How long the caller waits.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// A client's read, for the partition's leader. The client's server has checked its rights.
@@ -68,10 +68,10 @@ pub struct ForLeader {
     /// Whose share of the calls to that server it takes.
     pub owner: Option<Owner>,
     /// How long the caller waits.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
-/// Asks a server what it decides access by. It answers when it uses this version, or after [`ACCESS_PATIENCE`].
+/// Asks a server what it decides access by. It answers when it uses this version, or after [`ACCESS_TIMEOUT`].
 #[derive(Clone, Copy, Debug)]
 pub struct AskStanding {
     /// The version of the rules.
@@ -156,7 +156,7 @@ pub trait PeerCall: Into<Call> + Send + 'static {
 }
 
 macro_rules! calls {
-    ($($name:ident($call:ty) -> $answer:ty, |$it:pat_param| $patience:expr;)*) => {
+    ($($name:ident($call:ty) -> $answer:ty, |$it:pat_param| $timeout:expr;)*) => {
         /// Any call.
         #[derive(Clone, Debug)]
         #[allow(missing_docs, reason = "each has the documentation of its type")]
@@ -173,9 +173,9 @@ macro_rules! calls {
 
         impl Call {
             /// How long the caller waits for the answer.
-            pub fn patience(&self) -> Duration {
+            pub fn timeout(&self) -> Duration {
                 match self {
-                    $(Self::$name($it) => $patience,)*
+                    $(Self::$name($it) => $timeout,)*
                 }
             }
         }
@@ -204,16 +204,16 @@ const SURVEY: Duration = Duration::from_secs(3);
 const COMMITS: Duration = Duration::from_secs(5);
 
 calls! {
-    Propose(Propose) -> ProposeAnswer, |call| call.patience;
+    Propose(Propose) -> ProposeAnswer, |call| call.timeout;
     Heartbeat(Heartbeat) -> HeartbeatAnswer, |_| Duration::from_secs(1);
     Extent(AskExtent) -> Option<PartitionExtent>, |_| MOMENT;
     // The position has to be stored.
     CorrectPosition(PositionCorrection) -> StoredPosition, |_| Duration::from_secs(5);
-    SetCursor(ForKeeper<SetCursor>) -> Result<(), CursorError>, |call| call.patience;
-    FetchCursor(ForKeeper<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.patience;
-    Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.patience;
+    SetCursor(ForKeeper<SetCursor>) -> Result<(), CursorError>, |call| call.timeout;
+    FetchCursor(ForKeeper<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.timeout;
+    Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.timeout;
     Unread(UnreadPartitions) -> (), |_| MOMENT;
-    Standing(AskStanding) -> AccessStanding, |_| ACCESS_PATIENCE;
+    Standing(AskStanding) -> AccessStanding, |_| ACCESS_TIMEOUT;
     Report(AskReport) -> Option<Box<ServerReport>>, |_| SURVEY;
     Committed(AskCommitted) -> CommittedRanges, |_| SURVEY;
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;

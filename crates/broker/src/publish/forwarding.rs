@@ -26,15 +26,15 @@ use liftbridge_types::LeaderEpoch;
 use tokio::time::Instant;
 
 use crate::broker::PublishCalls;
-use crate::cluster::{CATCHING_UP_PATIENCE, Patience};
+use crate::cluster::{CATCHING_UP_TIMEOUT, CallTimeout};
 use crate::streams::LocalPartition;
 use crate::streams::forwarding_queue::{QueuedMessage, RETRY};
 
 /// How long a message waits for a leader if its publisher does not say how long it waits for the answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a message waits at most if its publisher does say. While it waits, it takes up room in the server's
 /// admission.
-const PATIENCE_MAX: Duration = Duration::from_secs(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 impl PublishCalls<'_> {
     /// Puts an admitted message into the queue for the leader of its partition, behind earlier messages. A message
     /// that came `under` a leadership of this broker is refused if that leadership is over. Never waits.
@@ -52,7 +52,7 @@ impl PublishCalls<'_> {
         }
         let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
         let end =
-            self.broker.end_of(if matches!(self.broker.patience, Patience::Unsaid) { PATIENCE } else { PATIENCE_MAX });
+            self.broker.end_of(if matches!(self.broker.timeout, CallTimeout::Unset) { TIMEOUT } else { TIMEOUT_MAX });
         let held = QueuedMessage { request, reply, permit, under, end };
         let is_leading = partition.leading_replica().is_some_and(|replica| !replica.is_lapsed());
         match partition.forwarding().enter(held, is_leading) {
@@ -91,7 +91,7 @@ impl PublishCalls<'_> {
     fn publish_taken(self, partition: &Arc<LocalPartition>, taken: Vec<(u64, QueuedMessage)>) {
         let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
         self.node.runtime.spawn(async move {
-            let caught_up_by = Instant::now() + CATCHING_UP_PATIENCE;
+            let caught_up_by = Instant::now() + CATCHING_UP_TIMEOUT;
             for (ticket, held) in taken {
                 let (request, permit, end) = (held.request.clone(), held.permit.clone(), caught_up_by.min(held.end));
                 broker
@@ -177,7 +177,7 @@ mod tests {
         drop(everything);
         broker.publishing().move_line(&outcomes[0].0);
         for (offset, (_, outcome)) in outcomes.into_iter().enumerate() {
-            let outcome = tokio::time::timeout(PATIENCE, outcome).await.expect("it waits for what it holds itself");
+            let outcome = tokio::time::timeout(TIMEOUT, outcome).await.expect("it waits for what it holds itself");
             assert_eq!(outcome.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));
         }
         broker.shutdown(Shutdown::Fast).await;

@@ -20,7 +20,7 @@ use crate::peers::calls::PeerCall;
 use crate::streams::{Purpose, TRANSACTIONS, Target};
 
 /// How long a request looks for its coordinator, and the pause between two attempts. Then its client asks again.
-const SEARCH_PATIENCE: Duration = Duration::from_secs(1);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 const SEARCH_PAUSE: Duration = Duration::from_millis(25);
 
 impl Node {
@@ -29,7 +29,7 @@ impl Node {
     where
         C: PeerCall<Answer = Result<T, TransactionError>> + Clone,
     {
-        let end = Instant::now() + SEARCH_PATIENCE;
+        let end = Instant::now() + SEARCH_TIMEOUT;
         while Instant::now() < end && self.member.lifecycle.is_running() {
             let stream = self.replicas.streams.get(TRANSACTIONS.name);
             if let Some(leader) = stream.and_then(|stream| stream.partition(partition)?.leader()) {

@@ -16,7 +16,7 @@ use crate::streams::LocalPartition;
 
 /// The most bytes that wait, and how long they wait for the registry.
 const BYTES_MAX: usize = 1024 * 1024;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A task checks the messages, and hands them over in their order.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl Parking {
         while let Some(messages) = self.take() {
             // These came before the registry is asked, so one answer holds for all of them.
             let mut intake = broker.publishing().intake_of(&self.partition, self.owner.as_ref());
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             intake.iter_mut().for_each(|intake| intake.tell_stalls_to(&self.is_stalled));
             let (mut burst, mut cost) = (Burst::default(), 0);
             burst.belongs_to(self.owner.as_ref());

@@ -28,7 +28,7 @@ use crate::streams::{LocalPartition, LocalStream, Purpose, Target};
 const EXPECTED_OFFSET_OF_SUBJECT: i64 = 0;
 
 /// How long a publisher can wait at most for an answer that never comes, whatever deadline the client sets.
-const PATIENCE_MAX: Duration = Duration::from_hours(1);
+const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 /// Who has put a message on a subject.
 #[derive(Clone, Copy)]
@@ -159,13 +159,13 @@ impl PublishCalls<'_> {
     /// Hands a message to every partition that listens on the subject, is not paused and is writable. Of each
     /// load-balance group, one gets it. `reply` decides which outcome the publisher hears.
     ///
-    /// If there is no such partition, this waits with `reply` unanswered for `patience`, but for an hour at most,
+    /// If there is no such partition, this waits with `reply` unanswered for `timeout`, but for an hour at most,
     /// and then drops it. If the caller drops the future, `reply` is dropped at once.
     pub async fn publish_to_subject(
         self,
         request: Authorized<PublishToSubject>,
         reply: SubjectReply,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) {
         let (owner, PublishToSubject { subject, message, ack_policy }) = request.into_parts();
         if !self.node.member.lifecycle.is_running() {
@@ -185,7 +185,7 @@ impl PublishCalls<'_> {
         }
         let partitions = self.node.replicas.subjects.route(&subject, |partition| partition.takes_from_subject());
         if partitions.is_empty() {
-            return self.keep_unanswered(reply, patience).await;
+            return self.keep_unanswered(reply, timeout).await;
         }
         let message = SubjectMessage::new(subject.as_str(), message, ack_policy, expected_offset);
         let replies = reply.of_each(partitions.iter().map(|partition| partition.route()));
@@ -302,9 +302,9 @@ impl PublishCalls<'_> {
 
     /// Holds back an answer that never comes, until the publisher stops waiting or the server stops. This runs in
     /// the publisher's own future. A task would outlive a publisher that disconnects.
-    async fn keep_unanswered(self, reply: SubjectReply, patience: Option<Duration>) {
-        if let Some(patience) = patience {
-            let stopped = tokio::time::timeout(patience.min(PATIENCE_MAX), self.node.member.lifecycle.stopping()).await;
+    async fn keep_unanswered(self, reply: SubjectReply, timeout: Option<Duration>) {
+        if let Some(timeout) = timeout {
+            let stopped = tokio::time::timeout(timeout.min(TIMEOUT_MAX), self.node.member.lifecycle.stopping()).await;
             if stopped.is_ok() {
                 return reply.refuse(PublishError::ShuttingDown);
             }

@@ -7,7 +7,7 @@ use liftbridge_partition::PublishError;
 use liftbridge_types::ProducerEpoch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::node::Node;
 use crate::publish::producer_ids::{Naming, is_of_another, naming_of};
 use crate::publish::sent_stamp::SentStamp;
@@ -45,7 +45,7 @@ impl Node {
     }
 
     async fn await_epoch(&self, sent: SentStamp<'_>) -> Result<(), PublishError> {
-        let (agreement, end) = (&self.member.agreement, Instant::now() + CATCHING_UP_PATIENCE);
+        let (agreement, end) = (&self.member.agreement, Instant::now() + CATCHING_UP_TIMEOUT);
         loop {
             let (carried_out, outcome) = (agreement.carried_out(), self.check_stamp(sent));
             if outcome != Err(PublishError::EpochAhead)

@@ -16,7 +16,7 @@ use crate::streams::{LocalPartition, Purpose};
 const SHORT_PAUSE: Duration = Duration::from_millis(20);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// How long the search for one message waits for the archive.
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(3);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of a read for messages that were given before. They seldom lie close together.
 pub(super) const RETRY_READ_BYTES: usize = 64 * 1024;
 
@@ -117,7 +117,7 @@ impl Source {
         if !(status.log_start..status.log_end).contains(&offset) {
             return if self.may_give() { Ok(None) } else { Err(Unreadable::FOR_A_MOMENT) };
         }
-        let _ = timeout(ARCHIVE_PATIENCE, self.replica.wait_for_block(offset, self.client(false))).await;
+        let _ = timeout(ARCHIVE_TIMEOUT, self.replica.wait_for_block(offset, self.client(false))).await;
         // The message was given, so the queue may see it.
         let read = self.read(offset, false, RETRY_READ_BYTES, None, Isolation::ReadUncommitted).await?;
         Ok(shelf.insert(Shelf::new(offset, read.batches)).record(offset)?)

@@ -19,7 +19,7 @@ use crate::reports::CommittedOffsets;
 use crate::reports::QueueLoad;
 
 /// How long a scrape waits for the stores.
-const SCRAPE_PATIENCE: Duration = Duration::from_secs(1);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A queue, and how far it has come.
 #[derive(Clone, Debug)]
@@ -153,11 +153,11 @@ impl QueueCalls<'_> {
                 }
             }
         };
-        let _ = timeout(SCRAPE_PATIENCE, reading).await;
+        let _ = timeout(SCRAPE_TIMEOUT, reading).await;
         queues.retain(|queue| read.contains(&home_of(queue.id)));
         let partitions = Vec::from_iter(queues.iter().map(|queue| self.partitions_of(queue)));
         let (logs, mut loads) = (self.logs_of(partitions.iter().flatten()).await, Vec::new());
-        let deadline = Instant::now() + SCRAPE_PATIENCE;
+        let deadline = Instant::now() + SCRAPE_TIMEOUT;
         for (queue, partitions) in queues.iter().zip(&partitions) {
             // An owner may have to be looked up in a store that does not answer.
             let is_blocked = timeout_at(deadline, self.owner_trouble(queue)).await.ok().map(|it| it.is_some());

@@ -21,11 +21,11 @@ use crate::broker::QueueCalls;
 use crate::queue_state::{Led, LedQueue, Step, Work};
 
 /// How long a request waits for the partitions to be loaded, and for a read, even if it waits for no new message.
-const LOAD_PATIENCE: Duration = Duration::from_secs(3);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// For how long a member that has messages reads further partitions.
 const GATHERING_TIME: Duration = Duration::from_millis(10);
 /// How long an answer waits for its write.
-pub(super) const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member. When it is dropped, its messages have failed their tries, unless it has [left](Self::leave).
 #[derive(Debug)]
@@ -144,8 +144,8 @@ impl QueueMember {
     pub async fn take(&self, want: Want, wait: Duration) -> Result<Vec<Handout>, QueueError> {
         let (began, mut taking) = (Instant::now(), Taking { member: self, handouts: Vec::new(), left: want });
         let is_surveyed = |led: &Led| (led.surveyed == led.queue.version || led.end.is_some()).then_some(());
-        let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_PATIENCE));
-        self.led.until(began + LOAD_PATIENCE, is_surveyed).await;
+        let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_TIMEOUT));
+        self.led.until(began + LOAD_TIMEOUT, is_surveyed).await;
         let mut has_looked = false;
         while Instant::now() < end {
             let read_ended = pin!(self.led.read_ended.notified());
@@ -200,7 +200,7 @@ impl QueueMember {
         verdicts: &[(Range<Offset>, Verdict)],
     ) -> Result<impl Future<Output = bool> + use<>, NotHeld> {
         let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, place, verdicts))?;
-        let (led, end) = (Arc::clone(&self.led), Instant::now() + COMMIT_PATIENCE);
+        let (led, end) = (Arc::clone(&self.led), Instant::now() + COMMIT_TIMEOUT);
         Ok(async move { led.is_saved_by(end, receipt).await })
     }
 }
@@ -210,7 +210,7 @@ pub(super) fn settle(
     settlements: &[Settlement],
 ) -> impl Future<Output = Vec<HandoutOutcome>> + use<> {
     let settled = led.change(|led| Vec::from_iter(settlements.iter().map(|it| led.dispatcher.settle(it))));
-    let end = Instant::now() + COMMIT_PATIENCE;
+    let end = Instant::now() + COMMIT_TIMEOUT;
     async move {
         let mut outcomes = Vec::with_capacity(settled.len());
         for settled in settled {

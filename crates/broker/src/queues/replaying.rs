@@ -24,7 +24,7 @@ use crate::requests::{Fetch, FetchGoal, Fetched};
 use crate::streams::{LocalPartition, LocalStream};
 
 /// How long a call waits for letters that are on their way from the archive.
-const ARCHIVE_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+const ARCHIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Read a part of the dead letters of a queue.
 #[derive(Clone, Debug)]
@@ -298,7 +298,7 @@ impl QueueCalls<'_> {
             return Err(QueueError::Unavailable(text));
         }
         if fetched.next <= start && start < fetched.high_watermark {
-            fetch(FetchGoal::Wait(ARCHIVE_PATIENCE)).await?;
+            fetch(FetchGoal::Wait(ARCHIVE_TIMEOUT)).await?;
         }
         Ok(fetched)
     }

@@ -23,7 +23,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed load or write.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a load waits for the archive. Its download goes on, so the next load gets further.
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest and the longest time between two surveys of the partitions.
 const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(10);
 const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -208,7 +208,7 @@ impl QueueCalls<'_> {
             return Ok(end);
         };
         let search = self.node.replicas.archive.archives().end_of_epoch(&pointer, epoch, end);
-        let found = timeout(ARCHIVE_PATIENCE, search).await;
+        let found = timeout(ARCHIVE_TIMEOUT, search).await;
         found.map_err(|_| QueueError::unavailable("the archive does not answer"))?.map_err(QueueError::unavailable)
     }
 }

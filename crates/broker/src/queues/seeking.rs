@@ -12,7 +12,7 @@ use liftbridge_queues::{ChangePartition, Changed, Original, PartitionChange, Pla
 use liftbridge_types::{Offset, PartitionId, QueueStart};
 use tokio::time::{Instant, sleep};
 
-use super::member::COMMIT_PATIENCE;
+use super::member::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
 use crate::queue_state::{Led, Source, Work};
 use crate::reports::CommittedOffsets;
@@ -22,7 +22,7 @@ use crate::streams::LocalStream;
 /// How many partitions are asked or changed at once.
 const AT_ONCE: usize = 32;
 /// How long the leaders of a stream may take to know its ends. Those of a new stream need a moment.
-const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Make all messages before a position done, and no others.
@@ -82,7 +82,7 @@ impl QueueCalls<'_> {
         partitions: &[PartitionId],
         choose: fn(&CommittedOffsets) -> Offset,
     ) -> Result<Vec<Offset>, QueueError> {
-        let (end, mut logs) = (self.broker.end_of(LEADER_PATIENCE), BTreeMap::new());
+        let (end, mut logs) = (self.broker.end_of(LEADER_TIMEOUT), BTreeMap::new());
         loop {
             let unknown =
                 partitions.iter().map(|partition| (stream.id, *partition)).filter(|it| !logs.contains_key(it));
@@ -159,7 +159,7 @@ impl QueueCalls<'_> {
     }
 
     pub(crate) async fn change_partition_here(self, call: ChangePartition) -> Result<Changed, QueueError> {
-        let (ChangePartition { queue, version, place, change }, end) = (call, Instant::now() + LEADER_PATIENCE);
+        let (ChangePartition { queue, version, place, change }, end) = (call, Instant::now() + LEADER_TIMEOUT);
         let led = self.led(&self.known_elsewhere(queue, version).await?);
         let loaded = |it: &Led| it.source(place).filter(|source| it.surveyed >= version && source.lasts()).cloned();
         let Some(source) = led.until(end, loaded).await else {
@@ -179,7 +179,7 @@ impl QueueCalls<'_> {
                 led.change(|it| it.dispatcher.reopen(place, &offsets))?
             }
         };
-        let is_saved = led.is_saved_by(Instant::now() + COMMIT_PATIENCE, receipt).await;
+        let is_saved = led.is_saved_by(Instant::now() + COMMIT_TIMEOUT, receipt).await;
         is_saved.then_some(changed).ok_or_else(|| QueueError::unavailable("the change was not stored in time"))
     }
 }

@@ -18,7 +18,7 @@ use crate::publish::Burst;
 use crate::schemas::Intake;
 
 /// How long a copy may take.
-const COPY_PATIENCE: Duration = Duration::from_secs(10);
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The streams to which a queue copies messages: that of the dead letters, and then that of the retries.
 pub fn targets_of(queue: &Queue) -> Vec<String> {
@@ -147,9 +147,8 @@ impl QueueCalls<'_> {
         }
         let (reply, outcome) = PublishReply::one();
         // A burst that is dropped answers its messages with an error.
-        let _ =
-            timeout(COPY_PATIENCE, Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, None))
-                .await;
-        Ok(PendingCopy { stream: stream.to_owned(), outcome, deadline: Instant::now() + COPY_PATIENCE })
+        let _ = timeout(COPY_TIMEOUT, Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, None))
+            .await;
+        Ok(PendingCopy { stream: stream.to_owned(), outcome, deadline: Instant::now() + COPY_TIMEOUT })
     }
 }

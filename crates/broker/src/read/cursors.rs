@@ -20,7 +20,7 @@ use liftbridge_transactions::{JoinTransaction, Participant, Producer, partition_
 use liftbridge_types::{PartitionId, group_of_cursor};
 
 use crate::broker::CursorCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::streams::{CURSORS, is_half_restored};
 
 pub(crate) use of_groups::KeptPositions;
@@ -29,7 +29,7 @@ pub(crate) use stream::make_cursors_stream;
 /// How often a waiting request looks whether a restore or a transaction has ended.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a request waits for the transaction that has its cursor.
-const TRANSACTION_PATIENCE: Duration = Duration::from_secs(5);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A coordinator's answer that a partition of `__cursors` is in a transaction.
 struct Joined {
@@ -108,13 +108,13 @@ impl CursorCalls<'_> {
         let partition = self.home_of(&name).await?;
         if let Some(reader) = &reader {
             // The epoch of a group is the index of the change that made it.
-            self.node.member.agreement.catch_up_to(LogIndex::new(reader.epoch.get()), CATCHING_UP_PATIENCE).await;
+            self.node.member.agreement.catch_up_to(LogIndex::new(reader.epoch.get()), CATCHING_UP_TIMEOUT).await;
         } else if group_of_cursor(&name.cursor).is_some() {
             // Wait for the stream first. Otherwise a position in an earlier stream of the same name would be taken
             // for one in it.
             self.node.replicas.hear_of_stream(&name.stream).await;
         }
-        let restored = tokio::time::timeout(Cursors::LOAD_PATIENCE, self.until_restored(&name.stream));
+        let restored = tokio::time::timeout(Cursors::LOAD_TIMEOUT, self.until_restored(&name.stream));
         restored.await.map_err(|_| CursorError::Late { partition })?;
         self.ask(partition, |cursors| {
             let result = self.with_circumstances(&name, |around| {
@@ -142,7 +142,7 @@ impl CursorCalls<'_> {
             let mut waited = Duration::ZERO;
             loop {
                 let (Decided { result, waits }, commit) = shard.apply(&request).await?;
-                if !matches!(result, Err(CursorError::Late { .. })) || waited >= TRANSACTION_PATIENCE {
+                if !matches!(result, Err(CursorError::Late { .. })) || waited >= TRANSACTION_TIMEOUT {
                     return if waits { commit.wait().await } else { commit.skip() }.map(|()| result);
                 }
                 tokio::time::sleep(POLL).await;

@@ -20,7 +20,7 @@ const RECORDS_TARGET: usize = 8192;
 /// The longest wait of one fetch.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long the leader may take to answer, in addition to the wait.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 impl ReadCalls<'_> {
     /// The outline of a stream.
@@ -79,7 +79,7 @@ impl ReadCalls<'_> {
             return self.fetch_here(owner.as_ref(), fetch).await;
         }
         let wait = if let FetchGoal::Wait(wait) = fetch.goal { wait.min(WAIT_MAX) } else { Duration::ZERO };
-        let answered = member.peers.ask(&leader, ForLeader { fetch, owner, patience: wait + PATIENCE }).await;
+        let answered = member.peers.ask(&leader, ForLeader { fetch, owner, timeout: wait + TIMEOUT }).await;
         answered.unwrap_or_else(|error| Err(FetchError::unavailable(&error)))
     }
 

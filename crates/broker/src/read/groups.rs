@@ -16,7 +16,7 @@ use liftbridge_partition::MetadataUnavailable;
 use liftbridge_types::{GroupEpoch, GroupId, StreamName};
 
 use crate::broker::GroupCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::config::GroupTimeouts;
 use crate::node::Node;
 
@@ -114,7 +114,7 @@ impl GroupCalls<'_> {
             return Err(FetchAssignmentsError::ShuttingDown);
         }
         // An epoch is the index of a change that another server may have applied earlier.
-        self.node.member.agreement.catch_up_to(LogIndex::new(fetch.epoch.get()), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(fetch.epoch.get()), CATCHING_UP_TIMEOUT).await;
         if fetch.joined_at.is_none() {
             self.let_in_again(&fetch, owner.as_ref()).await;
         }

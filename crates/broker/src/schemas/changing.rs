@@ -17,7 +17,7 @@ use crate::broker::SchemaCalls;
 use crate::schema_state::{Followed, MEMORY};
 
 /// How long a change may go without progress.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A change of the registry.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl SchemaCalls<'_> {
     /// When it is refused. After [`Code::Late`] it may have been made.
     pub async fn change(self, request: Authorized<ChangeSchemas>) -> Result<Outcome, RegistryError> {
         let (owner, ChangeSchemas { change, .. }) = request.into_parts();
-        let (change, mut deadline) = (Arc::new(change), Instant::now() + PATIENCE);
+        let (change, mut deadline) = (Arc::new(change), Instant::now() + TIMEOUT);
         let late =
             |why: &str| Code::Late.because(format_args!("the change was not confirmed in time: {why}. Repeat it"));
         // Each serializer registers its schema when it starts. That needs no turn.
@@ -76,7 +76,7 @@ impl SchemaCalls<'_> {
             match timeout_at(deadline, self.append(records, plan.end, owner.as_ref())).await {
                 Ok(Ok(())) if *has_more => {
                     deleted.extend(if let Outcome::Deleted(versions) = outcome { &versions[..] } else { &[] });
-                    deadline = Instant::now() + PATIENCE;
+                    deadline = Instant::now() + TIMEOUT;
                 }
                 Ok(Ok(())) => {
                     // Then this server's checks follow the change at once.

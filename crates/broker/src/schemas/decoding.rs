@@ -11,7 +11,7 @@ use liftbridge_schemas::{Answer, Decoded, Decoder, Find, Part, Stop, VALUE_ID_HE
 use liftbridge_types::SchemaName;
 use tokio::time::Instant;
 
-use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
+use super::lookups::{Lookups, NAMES_MAX, TIMEOUT};
 use crate::broker::SchemaCalls;
 
 /// The schemas of some messages.
@@ -42,7 +42,7 @@ impl SchemaCalls<'_> {
             needs: BTreeSet::new(),
             may_read: Arc::new(may_read),
         };
-        let mut time_left = PATIENCE;
+        let mut time_left = TIMEOUT;
         loop {
             let records = Arc::clone(records);
             decoding = self.node.compute.run(request.owner(), move || decoding.with_needs_of(&records)).await;

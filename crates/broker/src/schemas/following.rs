@@ -24,10 +24,10 @@ use crate::streams::definition_of;
 
 const TICK: Duration = Duration::from_millis(400);
 /// How long a request waits for the leader of `__schemas`, and the pause between its tries.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A leader that is frozen must not hold up the reads at its successor.
-const FETCH_PATIENCE: Duration = Duration::from_secs(2);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks at troubles that may have begun or ended.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -41,7 +41,7 @@ impl SchemaCalls<'_> {
     /// Returns when the copy has all that was committed before this call. Requests share the read.
     pub(super) async fn catch_up(self) -> Result<(), RegistryError> {
         self.check_internal()?;
-        let (end, mut failure) = (Instant::now() + PATIENCE, "its leader does not answer".to_owned());
+        let (end, mut failure) = (Instant::now() + TIMEOUT, "its leader does not answer".to_owned());
         while let Ok(tried) = timeout_at(end, self.next_round()).await {
             let Err(reason) = tried else { return self.check_internal() };
             failure = reason;
@@ -85,7 +85,7 @@ impl SchemaCalls<'_> {
                 (StartPosition::Offset(liftbridge_commitlog::kafka_offset(next)), PartitionId::default());
             let (isolation, goal) = (Isolation::ReadUncommitted, FetchGoal::Records);
             let fetch = Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, isolation, goal };
-            let fetched = timeout(FETCH_PATIENCE, self.broker.reading().fetch(Authorized::internal(fetch))).await;
+            let fetched = timeout(FETCH_TIMEOUT, self.broker.reading().fetch(Authorized::internal(fetch))).await;
             let fetched = fetched.map_err(|_| "its leader does not answer")?.map_err(|error| error.to_string())?;
             take(&fetched);
             if fetched.next == next && next < *end.get_or_insert(fetched.high_watermark) {

@@ -13,7 +13,7 @@ use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, P
 use liftbridge_types::Message;
 use tokio::time::Instant;
 
-use super::lookups::{Lookups, NAMES_MAX, PATIENCE};
+use super::lookups::{Lookups, NAMES_MAX, TIMEOUT};
 use super::rights::{self, Usable};
 use super::walk::{Budget, Walk};
 use crate::broker::{Broker, SchemaCalls};
@@ -167,7 +167,7 @@ impl Intake {
         choice: &EncoderChoice,
         age_max: Duration,
     ) -> Result<Option<Encoder>, PublishError> {
-        let (Some(rule), deadline) = (self.rules.value.clone(), Instant::now() + PATIENCE) else { return Ok(None) };
+        let (Some(rule), deadline) = (self.rules.value.clone(), Instant::now() + TIMEOUT) else { return Ok(None) };
         if choice.version.is_none() {
             self.lookups.refresh(choice.name(&rule), age_max, deadline).await;
         }
@@ -220,7 +220,7 @@ impl Intake {
     /// What its publish would get.
     pub async fn rehearse(&mut self, message: &Message) -> Result<(), PublishError> {
         let message = message.clone();
-        let (bytes, deadline) = (message.payload_bytes(), Instant::now() + PATIENCE);
+        let (bytes, deadline) = (message.payload_bytes(), Instant::now() + TIMEOUT);
         let ((), walk) = self.run(bytes, deadline, move |intake, walk| intake.look(walk, 0, (&message).into())).await;
         walk.refused.into_iter().next().map_or(Ok(()), |first| Err(first.refusal))
     }
@@ -262,7 +262,7 @@ impl Intake {
             Err(Unready::Refused(refusal)) => return Err(refusal),
             Err(Unready::Waits) => {}
         }
-        let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + PATIENCE));
+        let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + TIMEOUT));
         // The earlier messages of this intake were requests of their own.
         intake.time_max = intake.time_used + TIME_MAX;
         // Boxed, because every publish would carry the large future of this rare case.
@@ -280,7 +280,7 @@ impl Intake {
     ) -> Result<Checked<T>, E> {
         let read =
             move |intake: &mut Self, walk: &mut Walk| read(intake, walk).inspect_err(|_| *walk = Walk::default());
-        let (batch, walk) = self.run(bytes, Instant::now() + PATIENCE, read).await;
+        let (batch, walk) = self.run(bytes, Instant::now() + TIMEOUT, read).await;
         if walk.refused.is_empty() { batch.map(Checked) } else { Err(refusal(walk.refused)) }
     }
 

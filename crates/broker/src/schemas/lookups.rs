@@ -15,7 +15,7 @@ use super::rights::Usable;
 use crate::broker::Broker;
 
 /// How long a request waits for the registry.
-pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 /// A registry that takes longer counts as stalled.
 const STALL_TIME: Duration = Duration::from_millis(500);
 /// After this time an answer of an outside registry is refreshed. It stays in use meanwhile, and if that fails.
@@ -144,7 +144,7 @@ impl Find for Lookups {
         if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
             kept.refreshed_at = Instant::now();
             let broker = self.broker.clone();
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             let question = Question { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
             self.broker.node.runtime.spawn(async move { broker.schemas().answer(question).await });
         }

@@ -65,7 +65,7 @@ use crate::streams::{ACTIVITY, CURSORS, LateRelay, LocalReplicas, is_reserved};
 const DECISIONS_WAITING_MAX: usize = 262_144;
 /// How long a new server waits for the other servers that its cluster is founded with. Those that run ask to join every
 /// second, and the cluster must also come up if one of them does not run.
-const FOUNDERS_PATIENCE: Duration = Duration::from_secs(5);
+const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The opened metadata.
 struct Opened {
@@ -354,19 +354,19 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
 }
 
 /// Waits until the controller hears from this broker, and until its server votes, if it is to vote. Waits for
-/// `patience` at most, because the controller may be gone at the moment. So once a server has started, the cluster
+/// `timeout` at most, because the controller may be gone at the moment. So once a server has started, the cluster
 /// can usually lose another one.
-async fn be_heard_of(node: &Node, voters_max: Option<usize>, patience: Duration) {
+async fn be_heard_of(node: &Node, voters_max: Option<usize>, timeout: Duration) {
     let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
     let is_unheard = || (is_fenced() || is_to_vote(node, voters_max)) && !node.member.standing.borrow().alone;
-    wait_while(node, is_unheard, patience).await;
+    wait_while(node, is_unheard, timeout).await;
 }
 
 /// Waits for the other servers of a new cluster. A stream that is created without them would get fewer replicas than
 /// its creator expects.
 async fn wait_for_founders(node: &Node, founders: &BTreeSet<BrokerId>) {
     let is_missing = |id: &BrokerId| !node.member.metadata.state().brokers().is_serving(id);
-    wait_while(node, || founders.iter().any(is_missing), FOUNDERS_PATIENCE).await;
+    wait_while(node, || founders.iter().any(is_missing), FOUNDERS_TIMEOUT).await;
     let missing = Vec::from_iter(founders.iter().filter(|id| is_missing(id)).map(BrokerId::as_str));
     if !missing.is_empty() {
         tracing::warn!(
@@ -377,9 +377,9 @@ async fn wait_for_founders(node: &Node, founders: &BTreeSet<BrokerId>) {
     }
 }
 
-/// Returns when a change of the metadata has ended the condition, or after `patience`.
-async fn wait_while(node: &Node, condition: impl Fn() -> bool, patience: Duration) {
-    let end = Instant::now() + patience;
+/// Returns when a change of the metadata has ended the condition, or after `timeout`.
+async fn wait_while(node: &Node, condition: impl Fn() -> bool, timeout: Duration) {
+    let end = Instant::now() + timeout;
     let mut carried_out = node.member.agreement.carried_out();
     while condition() {
         match tokio::time::timeout_at(end, node.member.agreement.carried_out_after(carried_out)).await {
@@ -391,18 +391,18 @@ async fn wait_while(node: &Node, condition: impl Fn() -> bool, patience: Duratio
 
 /// Step 7. Activity is published before any other stream is created.
 async fn keep_own_streams(node: &Arc<Node>, config: &BrokerConfig) {
-    let (namespace, patience) = (&config.cluster.namespace, config.cluster.session_timeout());
+    let (namespace, timeout) = (&config.cluster.namespace, config.cluster.session_timeout());
     if let Some(subject) = own_subject(namespace, "activity") {
         tokio::spawn(publish_activity(Arc::downgrade(node), config.activity, subject));
         if config.activity.is_some() {
             let is_recorded = |node: &Node| node.member.metadata.state().activity().is_some();
             let is_there = |node: &Node| is_recorded(node) && node.replicas.streams.get(ACTIVITY.name).is_some();
-            wait_for_own_stream(node, is_there, patience).await;
+            wait_for_own_stream(node, is_there, timeout).await;
         }
     }
     if let Some(subject) = own_subject(namespace, "cursors").filter(|_| config.cursors.partitions > 0) {
         tokio::spawn(make_cursors_stream(Arc::downgrade(node), config.cursors, subject));
-        wait_for_own_stream(node, |node| node.replicas.streams.get(CURSORS.name).is_some(), patience).await;
+        wait_for_own_stream(node, |node| node.replicas.streams.get(CURSORS.name).is_some(), timeout).await;
     }
 }
 

@@ -23,7 +23,7 @@ const WAITING_SAID_AFTER: usize = 3;
 /// The rounds between two such log lines.
 const WAITING_SAID_EVERY: usize = 60;
 /// How long one server may take to answer. The cluster must commit a change to let a server in.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most controllers that are asked in one round because other servers named them.
 const DETOURS_MAX: usize = 8;
 
@@ -168,7 +168,7 @@ async fn ask_all_servers(config: &ClusterConfig, request: &Join) -> Result<Membe
         if address == request.peer_address {
             continue;
         }
-        let asked = tokio::time::timeout(ANSWER_PATIENCE, config.peers.join(&address, request.clone())).await;
+        let asked = tokio::time::timeout(ANSWER_TIMEOUT, config.peers.join(&address, request.clone())).await;
         is_there |= matches!(&asked, Ok(Ok(answer)) if *answer != JoinAnswer::Starting);
         says = says.min(if matches!(asked, Ok(Ok(_))) { ALL_STARTING } else { SILENCE });
         trouble = match asked {
@@ -243,13 +243,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_is_taken_for_an_answer_only_after_a_while() {
         let directory = DirectoryId::new(&"a".repeat(22)).unwrap();
-        for (named, patience) in [("a:1", Duration::ZERO), ("b:1", PAUSE * 9)] {
+        for (named, timeout) in [("a:1", Duration::ZERO), ("b:1", PAUSE * 9)] {
             let (join, peer_address) = (vec![named.to_owned()], Some("a:1".to_owned()));
             let config = ClusterConfig { join, peer_address, founds: true, ..ClusterConfig::default() };
             let began = tokio::time::Instant::now();
             let joined = join_cluster(&config, &BrokerId::new("a").unwrap(), &directory, &Presence::Nothing).await;
             assert_eq!(joined.expect("no other server answers"), None);
-            assert_eq!(began.elapsed().as_secs(), patience.as_secs());
+            assert_eq!(began.elapsed().as_secs(), timeout.as_secs());
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::cluster::Readiness;
 
 /// How long the other servers may take to register this one. After that, it can be asked what it knows. They need
 /// less time to elect a controller when all servers start together.
-const REGISTRATION_PATIENCE: Duration = Duration::from_secs(2);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Broker {
     /// Whether the broker takes requests. For that, it must be registered, have its partitions open, and not be
@@ -46,7 +46,7 @@ impl Broker {
     /// Returns when the other servers have had enough time to register this one and have not. Never returns for a
     /// server that knows of no cluster yet, because it has nothing to answer.
     pub async fn kept_waiting(&self) {
-        tokio::time::sleep(REGISTRATION_PATIENCE).await;
+        tokio::time::sleep(REGISTRATION_TIMEOUT).await;
         let was_member = self.node.member.metadata.state().brokers().get(&self.node.member.id).is_some();
         let Standing { alone, .. } = *self.node.member.standing.borrow();
         if !was_member || alone || self.node.member.is_registered() {

@@ -14,14 +14,14 @@ use crate::requests::Shutdown;
 
 /// How long threads get to leave the storage after the stop was cut short. A thread that is stuck there cannot be
 /// ended.
-const CUT_OFF_PATIENCE: Duration = Duration::from_secs(2);
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Broker {
     /// Stops the broker. Returns when everything has stopped, at the latest soon after the given time. A second call
     /// with [`Shutdown::Fast`] cuts a graceful stop short.
     pub async fn shutdown(&self, how: Shutdown) {
-        let (phase, patience) = match how {
-            Shutdown::Graceful(patience) => (Phase::Finishing, patience),
+        let (phase, timeout) = match how {
+            Shutdown::Graceful(timeout) => (Phase::Finishing, timeout),
             Shutdown::Fast => (Phase::Hurrying, Duration::ZERO),
         };
         let stopped = self.node.member.lifecycle.reached(Phase::Stopped);
@@ -30,21 +30,21 @@ impl Broker {
         }
         if self.node.member.lifecycle.advance(phase) {
             // Use a separate task, so that the stop finishes even if the caller stops waiting.
-            tokio::spawn(stop(Arc::clone(&self.node), patience));
+            tokio::spawn(stop(Arc::clone(&self.node), timeout));
         }
         stopped.await;
     }
 }
 
-/// Finishes within `patience`, or until a fast stop is requested. What is not finished by then is cut off.
-async fn stop(node: Arc<Node>, patience: Duration) {
+/// Finishes within `timeout`, or until a fast stop is requested. What is not finished by then is cut off.
+async fn stop(node: Arc<Node>, timeout: Duration) {
     let finished = tokio::select! {
-        finished = tokio::time::timeout(patience, finish(&node)) => finished.is_ok(),
+        finished = tokio::time::timeout(timeout, finish(&node)) => finished.is_ok(),
         () = node.member.lifecycle.reached(Phase::Hurrying) => false,
     };
     if !finished {
         tracing::warn!("shutdown left work unfinished; the next start recovers it");
-        if tokio::time::timeout(CUT_OFF_PATIENCE, cut_off(&node)).await.is_err() {
+        if tokio::time::timeout(CUT_OFF_TIMEOUT, cut_off(&node)).await.is_err() {
             tracing::error!("the storage does not answer: stopped without the threads that wait for it");
         }
     }

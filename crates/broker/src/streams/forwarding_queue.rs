@@ -218,7 +218,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     fn leader() -> (Option<BrokerId>, LeaderEpoch) {
         (Some(BrokerId::new("a").unwrap()), LeaderEpoch::new(1))
@@ -235,7 +235,7 @@ pub(crate) mod tests {
                 reply,
                 permit: AdmissionPermit::none(),
                 under: None,
-                end: Instant::now() + PATIENCE,
+                end: Instant::now() + TIMEOUT,
             },
             outcome,
         )

@@ -22,7 +22,7 @@ use crate::streams::{
 
 /// How long a request waits for a stream that this server does not know. This is longer than news takes from one
 /// server to another. It is short enough for a client that misspelled a name.
-const HEARSAY_PATIENCE: Duration = Duration::from_millis(200);
+const HEARSAY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The replicas on this server, and the tables in which requests find them. They know no consumer group and no client.
 pub(crate) struct LocalReplicas {
@@ -185,7 +185,7 @@ impl LocalReplicas {
 
     /// Waits a moment for a change of the metadata that another server may have carried out already.
     pub(crate) async fn hear_until(&self, is_known: impl Fn() -> bool) {
-        let end = Instant::now() + HEARSAY_PATIENCE;
+        let end = Instant::now() + HEARSAY_TIMEOUT;
         let mut carried_out = self.member.agreement.carried_out();
         while !is_known() && !self.member.standing.borrow().alone {
             match tokio::time::timeout_at(end, self.member.agreement.carried_out_after(carried_out)).await {

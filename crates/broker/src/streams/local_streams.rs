@@ -18,7 +18,7 @@ use crate::streams::Forwarding;
 use crate::streams::resume_flag::ResumeAll;
 
 /// How long a reader waits until a new leader is certain, before it is told to ask again.
-const CERTAINTY_PATIENCE: Duration = Duration::from_secs(1);
+const CERTAINTY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The committed assignment of a partition's replicas, as far as brokers other than its leader need it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ impl LocalPartition {
     /// The replica to read from, if this broker leads. A new leader is not certain yet, so this waits for it for a
     /// moment. A valid lease is not needed: what a replaced leader has committed can still be read.
     pub(crate) async fn wait_for_certain_replica(&self) -> Option<&Arc<Partition>> {
-        let end = Instant::now() + CERTAINTY_PATIENCE;
+        let end = Instant::now() + CERTAINTY_TIMEOUT;
         while let Some(replica) = self.leading_replica() {
             let mut changed = pin!(replica.published_state().changed());
             changed.as_mut().enable();

@@ -18,7 +18,7 @@ use crate::peers::calls::{Prepare, WriteMarkers};
 use crate::streams::{CURSORS, GROUPS_OF_KAFKA, InternalStream, Target};
 
 /// How long a leader waits for a commit. The coordinator asks again.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl TransactionCalls<'_> {
     /// Whether all these partitions have committed the transaction's messages.
@@ -28,7 +28,7 @@ impl TransactionCalls<'_> {
     ) -> Result<bool, TransactionError> {
         let votes =
             join_all(last_messages.into_iter().map(|(participant, last)| self.vote(participant, producer, last)));
-        let votes = timeout(PATIENCE, votes).await.map_err(|_| TransactionError::Unavailable)?;
+        let votes = timeout(TIMEOUT, votes).await.map_err(|_| TransactionError::Unavailable)?;
         votes.into_iter().try_fold(true, |all, vote| Some(vote? && all)).ok_or(TransactionError::Unavailable)
     }
 
@@ -60,7 +60,7 @@ impl TransactionCalls<'_> {
         WriteMarkers { marker, participants }: WriteMarkers,
     ) -> Vec<Participant> {
         let missing = participants.into_iter().map(|participant| async move {
-            let written = timeout(PATIENCE, self.write_marker(participant, marker)).await;
+            let written = timeout(TIMEOUT, self.write_marker(participant, marker)).await;
             (!matches!(written, Ok(Ok(())))).then_some(participant)
         });
         join_all(missing).await.into_iter().flatten().collect()

@@ -12,7 +12,7 @@ use liftbridge_partition::PublishError;
 use liftbridge_transactions::{Participant, Producer, Standing, partition_of_id};
 use tokio::task::JoinSet;
 
-use super::participating::PATIENCE;
+use super::participating::TIMEOUT;
 use crate::broker::{Broker, TransactionCalls};
 use crate::node::Node;
 use crate::publish::producer_of;
@@ -102,7 +102,7 @@ impl TransactionCalls<'_> {
             let Some(marker) = standing.await? else { return Ok(false) };
             self.write_marker(participant, marker).await.map(|()| true)
         };
-        if let Ok(Ok(true)) = tokio::time::timeout(PATIENCE, repairing).await {
+        if let Ok(Ok(true)) = tokio::time::timeout(TIMEOUT, repairing).await {
             tracing::info!(stream_id = %participant.stream, partition = %participant.partition, producer = %producer.id,
                 "a leader has ended a transaction whose marker did not come");
             super::metrics::repairs().increment(1);

@@ -7,11 +7,11 @@ use liftbridge_types::PartitionId;
 use tonic::Code;
 
 use crate::admin::convert;
-use crate::admin::{ExplainedPartition, ExplainedReplica, FENCED_PATIENCE};
+use crate::admin::{ExplainedPartition, ExplainedReplica, FENCED_TIMEOUT};
 use crate::client::Client;
 use crate::cluster::{Address, AdminClient, Read};
 use crate::error::{CallError, ExplainError, PartitionName, RouteError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 impl Client {
     /// Explains why a partition commits or does not. The answer comes from the partition's leader. When there is no
@@ -24,7 +24,7 @@ impl Client {
         stream: &str,
         partition: PartitionId,
     ) -> Result<ExplainedPartition, ExplainError> {
-        let mut tries = self.router().limits().tries(Patience::Brief);
+        let mut tries = self.router().limits().tries(RetryFor::Brief);
         // The cached leader may be out of date. One more request does no harm: people call this, and not often.
         self.router().refresh(stream).await.map_err(ExplainError::Call)?;
         loop {
@@ -84,7 +84,7 @@ impl Client {
             let is_asked = !replica.in_sync || told.log.is_none();
             let address = self.router().cache().broker(&replica.id).filter(|_| is_asked)?;
             let asked = self.explain_at(&address, &told.stream, partition, true);
-            let answer = tokio::time::timeout(FENCED_PATIENCE, asked).await.ok()?.ok()?;
+            let answer = tokio::time::timeout(FENCED_TIMEOUT, asked).await.ok()?.ok()?;
             (answer.answered_by == replica.id).then_some(answer)
         };
         let answers = join_all(told.replicas.iter().map(ask)).await;

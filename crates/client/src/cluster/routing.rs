@@ -20,15 +20,15 @@ use crate::cluster::{
 use crate::convert;
 use crate::error::{CallError, RouteError};
 use crate::limits::Limits;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// The stream that the client asks about when it only wants to know whether a broker responds. A request without a
 /// stream name returns all streams, and a cluster may have tens of thousands.
 const PROBE_STREAM: &str = "__cursors";
-/// After this time without an answer to a call, the client checks whether the broker responds at all. `SIGN_PATIENCE`
+/// After this time without an answer to a call, the client checks whether the broker responds at all. `SIGN_TIMEOUT`
 /// is the time that this check may take.
-const CALL_PATIENCE: Duration = Duration::from_millis(500);
-const SIGN_PATIENCE: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_millis(500);
+const SIGN_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long the client avoids a broker that [`Router::until_silent`] has found. By then its partitions have other
 /// leaders.
 const AVOIDED_TIME: Duration = Duration::from_secs(5);
@@ -168,7 +168,7 @@ impl Router {
         R: Send,
         F: Future<Output = Result<Response<R>, Status>> + Send,
     {
-        let mut tries = self.limits.tries(Patience::Full);
+        let mut tries = self.limits.tries(RetryFor::Full);
         let mut said = None;
         loop {
             let (address, position) = self.any_address(tries.number());
@@ -221,8 +221,8 @@ impl Router {
             std::future::pending::<()>().await;
         }
         loop {
-            tokio::time::sleep(CALL_PATIENCE).await;
-            if let Err(error) = self.ask_for_sign(address, SIGN_PATIENCE).await
+            tokio::time::sleep(CALL_TIMEOUT).await;
+            if let Err(error) = self.ask_for_sign(address, SIGN_TIMEOUT).await
                 && error.code == Code::DeadlineExceeded
             {
                 return CallError { code: Code::Unavailable, ..error };
@@ -239,11 +239,11 @@ impl Router {
     ) -> CallError {
         loop {
             let before = answer_count();
-            tokio::time::sleep(CALL_PATIENCE).await;
+            tokio::time::sleep(CALL_TIMEOUT).await;
             let is_stuck = || before.is_some() && answer_count() == before;
             if is_stuck()
                 && self.cache.addresses().len() > 1
-                && let Err(error) = Box::pin(self.ask_for_sign(address, SIGN_PATIENCE)).await
+                && let Err(error) = Box::pin(self.ask_for_sign(address, SIGN_TIMEOUT)).await
                 && error.code == Code::DeadlineExceeded
                 && is_stuck()
             {
@@ -267,7 +267,7 @@ impl Router {
     /// Checks whether the broker at `address` responds. Each of the earlier `failures` gives it more time: a second
     /// may not be enough for the first connection to a broker that is far away.
     pub(crate) async fn sign_of_life(&self, address: &Address, failures: u32) -> Result<(), CallError> {
-        let time = SIGN_PATIENCE.saturating_mul(failures.saturating_add(1)).min(self.limits.connect_timeout);
+        let time = SIGN_TIMEOUT.saturating_mul(failures.saturating_add(1)).min(self.limits.connect_timeout);
         match self.ask_for_sign(address, time).await {
             Err(error) if error.retryable() || error.never_sent => Err(error),
             // Any answer, also a refusal, shows that the broker is up.
@@ -280,7 +280,7 @@ impl Router {
     pub(crate) async fn call_leader<S, Q, R, F>(
         self: &Arc<Self>,
         (stream, partition): (&str, PartitionId),
-        patience: Patience,
+        retry_for: RetryFor,
         request: Q,
         call: impl Fn(S, Request<Q>) -> F + Send + Sync,
     ) -> Result<R, CallError>
@@ -290,14 +290,14 @@ impl Router {
         R: Send,
         F: Future<Output = Result<Response<R>, Status>> + Send,
     {
-        self.call_leader_within((stream, partition), patience, None, request, call).await
+        self.call_leader_within((stream, partition), retry_for, None, request, call).await
     }
 
-    /// The same. If `answer_time` is given, each try may take so long, and `patience` is only for finding the leader.
+    /// The same. If `answer_time` is given, each try may take so long, and `retry_for` is only for finding the leader.
     pub(crate) async fn call_leader_within<S, Q, R, F>(
         self: &Arc<Self>,
         (stream, partition): (&str, PartitionId),
-        patience: Patience,
+        retry_for: RetryFor,
         answer_time: Option<Duration>,
         request: Q,
         call: impl Fn(S, Request<Q>) -> F + Send + Sync,
@@ -308,7 +308,7 @@ impl Router {
         R: Send,
         F: Future<Output = Result<Response<R>, Status>> + Send,
     {
-        let mut tries = self.limits.tries(patience);
+        let mut tries = self.limits.tries(retry_for);
         loop {
             // Without a known leader, ask any broker. It refuses if it does not lead the partition, but it may have
             // become the leader.
@@ -424,7 +424,7 @@ impl Router {
         name: &str,
     ) -> Result<Option<Arc<StreamInfo>>, CallError> {
         if self.cache.is_due(name, PARTITIONS_AGE_MAX) {
-            let _ = Box::pin(tokio::time::timeout(CALL_PATIENCE, self.refresh(name))).await;
+            let _ = Box::pin(tokio::time::timeout(CALL_TIMEOUT, self.refresh(name))).await;
         }
         let mut stream = self.stream(name).await?;
         for _ in 1..self.cache.addresses().len() {

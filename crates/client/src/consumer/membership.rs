@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::cluster::ApiClient;
 use crate::cursors::CURSORS;
 use crate::error::CallError;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// Heartbeats within the time after which the coordinator gives up a silent member.
 const PER_TIMEOUT: u32 = 3;
@@ -83,7 +83,7 @@ impl Membership {
         let consumer = options.id.clone().unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
         let member = Arc::new(Member { group: group.to_owned(), consumer, streams: options.streams.clone() });
         let membership = Self { client: client.clone(), member };
-        let mut tries = client.router().limits().tries(Patience::Full);
+        let mut tries = client.router().limits().tries(RetryFor::Full);
         loop {
             match membership.ask_to_join(true).await {
                 // The consumer may have joined already. Joining again is safe, because it then replaces itself.

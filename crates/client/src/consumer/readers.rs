@@ -19,7 +19,7 @@ use super::membership::{Assigned, Membership};
 use crate::client::Client;
 use crate::error::{ConsumerError, CursorError, PartitionName, SubscribeError};
 use crate::groups::GroupPosition;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::{ReceivedMessage, Start, Subscribe, Subscription};
 use transactional::Uncommitted;
 
@@ -271,12 +271,12 @@ impl Readers {
     }
 
     /// Starts to commit the positions of these partitions. Leaves out positions that have not changed.
-    pub(super) fn begin_commit(&self, keys: &[PartitionKey], patience: Patience) -> Commit {
+    pub(super) fn begin_commit(&self, keys: &[PartitionKey], retry_for: RetryFor) -> Commit {
         let news = keys.iter().filter_map(|key| {
             let reader = self.readers.get(key)?;
             let processed = reader.processed.filter(|_| reader.has_uncommitted())?;
             let (client, member) = (self.client.clone(), self.membership.reader(reader.epoch));
-            Some(commit(client, member, key.clone(), processed, reader.stream_id, patience))
+            Some(commit(client, member, key.clone(), processed, reader.stream_id, retry_for))
         });
         let commits: Vec<_> = news.collect();
         Commit(tokio::spawn(futures_util::stream::iter(commits).buffer_unordered(AT_ONCE).collect()))
@@ -325,10 +325,10 @@ async fn commit(
     key: PartitionKey,
     processed: Offset,
     stream_id: u64,
-    patience: Patience,
+    retry_for: RetryFor,
 ) -> Committed {
     let place = (key.0.as_str(), key.1);
-    let committed = client.commit_group_position(member, place, processed, stream_id, None, patience).await;
+    let committed = client.commit_group_position(member, place, processed, stream_id, None, retry_for).await;
     (key, processed, committed)
 }
 
@@ -347,8 +347,8 @@ async fn subscribe(
         let reader = membership.reader(epoch);
         // Do not retry for long, because the other partitions wait for this one. The consumer tries again after the
         // next answer of the coordinator.
-        let (place, patience) = ((stream.as_str(), *partition), Patience::Brief);
-        let found = client.find_group_position(membership.group(), place, Some(reader.clone()), patience).await;
+        let (place, retry_for) = ((stream.as_str(), *partition), RetryFor::Brief);
+        let found = client.find_group_position(membership.group(), place, Some(reader.clone()), retry_for).await;
         let GroupPosition { next: committed, stream_id } =
             found.map_err(|error| ConsumerError::Commit { partition: key.name(), error })?;
         // A position in an earlier stream of the same name means nothing here.
@@ -357,7 +357,7 @@ async fn subscribe(
         let start = known.max(committed).map_or(start, Start::Offset);
         let mut subscribe = Subscribe::new(stream.clone()).partition(*partition).start(start);
         subscribe.group = Some(reader);
-        let begun = Subscription::begin(client.router().clone(), subscribe, patience).await;
+        let begun = Subscription::begin(client.router().clone(), subscribe, retry_for).await;
         let subscription = begun.map_err(|error| ConsumerError::Read { partition: key.name(), error })?;
         Ok(Begun { subscription, committed, stream_id })
     };

@@ -56,7 +56,7 @@ async fn consumer() -> (watch::Sender<Arc<Assigned>>, Consumer) {
 
 /// Each call of the consumer has less time than a server needs for an answer.
 #[tokio::test]
-async fn a_caller_with_little_patience_is_assigned_partitions_all_the_same() {
+async fn a_caller_with_a_short_timeout_is_assigned_partitions_all_the_same() {
     let (_decisions, mut consumer) = consumer().await;
     let told = async {
         loop {
@@ -92,11 +92,11 @@ async fn automatic_commits_may_fail_for_a_while() {
     };
     let moved = || failure(Code::FailedPrecondition);
     consumer.judge_commit(moved()).unwrap();
-    tokio::time::advance(COMMIT_PATIENCE).await;
+    tokio::time::advance(COMMIT_TIMEOUT).await;
     assert!(consumer.judge_commit(moved()).is_err(), "the application has to look into it");
     consumer.judge_commit(moved()).unwrap();
     consumer.judge_commit(Ok(())).unwrap();
-    tokio::time::advance(COMMIT_PATIENCE).await;
+    tokio::time::advance(COMMIT_TIMEOUT).await;
     consumer.judge_commit(moved()).expect("it has worked in between");
     assert!(consumer.judge_commit(failure(Code::PermissionDenied)).is_err());
 }

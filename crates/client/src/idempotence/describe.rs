@@ -9,7 +9,7 @@ use liftbridge_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence,
 use crate::cluster::{ProducersClient, Router};
 use crate::convert;
 use crate::error::CallError;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// What a partition remembers in order to recognise duplicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,6 @@ impl PartitionProducers {
             producer_id: only.map(ProducerId::get),
         };
         let call = |mut client: ProducersClient, request| async move { client.describe_producers(request).await };
-        router.call_leader((stream, partition), Patience::Full, request, call).await.map(convert::partition_producers)
+        router.call_leader((stream, partition), RetryFor::Full, request, call).await.map(convert::partition_producers)
     }
 }

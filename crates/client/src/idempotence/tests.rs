@@ -14,7 +14,7 @@ use crate::testing::{Fault, MockBroker};
 use crate::{Client, ClientBuilder, Lost, Outgoing, Producer, PublishError, Record, StreamProducer};
 
 /// Long enough that a busy machine does not make a message time out.
-const PATIENT: Duration = Duration::from_mins(1);
+const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 const WAYS: [Way; 3] = [Way::Lane, Way::Stream, Way::Batches];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ fn all(value: &str) -> Outgoing {
 }
 
 async fn client(broker: &MockBroker) -> Client {
-    broker.builder().ack_timeout(PATIENT).connect().await.unwrap()
+    broker.builder().ack_timeout(LONG_TIMEOUT).connect().await.unwrap()
 }
 
 fn offsets(outcomes: &[Outcome]) -> Vec<Option<u64>> {
@@ -58,7 +58,7 @@ impl Sender {
     /// A broker, and a sender that has stored the message "first".
     async fn started(way: Way) -> (MockBroker, Self) {
         let broker = MockBroker::start_with_log().await;
-        let sender = Self::new(broker.builder().ack_timeout(PATIENT), way).await;
+        let sender = Self::new(broker.builder().ack_timeout(LONG_TIMEOUT), way).await;
         assert_eq!(sender.send(&["first"]).await, [Ok((0, false))]);
         (broker, sender)
     }
@@ -127,7 +127,7 @@ async fn a_message_in_doubt_outlasts_a_refusal_that_is_final_for_other_messages(
 async fn a_refused_message_does_not_stop_those_behind_it() {
     for way in WAYS {
         let broker = MockBroker::start_with_log().await;
-        let sender = Sender::new(broker.builder().ack_timeout(PATIENT), way).await;
+        let sender = Sender::new(broker.builder().ack_timeout(LONG_TIMEOUT), way).await;
         let outcomes = sender.send(&["bad", "a", "bad", "b", "c", "bad"]).await;
         assert_eq!(offsets(&outcomes), [None, Some(0), None, Some(1), Some(2), None], "{way:?}: {outcomes:?}");
         assert!(matches!(outcomes[2], Err(PublishError::BadRequest { .. })), "{way:?}: {outcomes:?}");
@@ -171,7 +171,7 @@ async fn messages_leave_a_frozen_leader_before_their_time_is_over() {
     for way in [Way::Lane, Way::Stream] {
         let frozen = MockBroker::start_with_log().await;
         let next = frozen.start_another().await;
-        let sender = Sender::new(frozen.builder().ack_timeout(PATIENT), way).await;
+        let sender = Sender::new(frozen.builder().ack_timeout(LONG_TIMEOUT), way).await;
         sender.send(&["first"]).await;
         frozen.script().is_frozen = true;
         frozen.has_stream_led_by("foo", 1, &next);
@@ -197,7 +197,7 @@ async fn a_message_that_was_given_up_and_is_stored_does_not_stop_the_next_one() 
             tokio::task::yield_now().await;
         }
         tokio::time::pause();
-        assert_eq!(ack.await, Err(PublishError::AckTimeout { after: PATIENT }));
+        assert_eq!(ack.await, Err(PublishError::AckTimeout { after: LONG_TIMEOUT }));
         tokio::time::resume();
         assert_eq!(sender.send(&["next"]).await, [Ok((2, false))]);
         assert_eq!(sender.take_losses(), []);

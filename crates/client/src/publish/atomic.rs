@@ -15,7 +15,7 @@ use crate::error::{CallError, PublishError, Reason, may_be_stored};
 use crate::idempotence::{Identity, Losses, Repair, Sequencer};
 use crate::publish::doubt::Doubt;
 use crate::publish::{Ack, Outgoing, Partitioner};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// How many producer ids are kept for later batches.
 const IDLE_MAX: usize = 1024;
@@ -119,7 +119,7 @@ async fn send(
     repeats: bool,
 ) -> Result<Ack, PublishError> {
     let count = u32::try_from(request.messages.len()).expect("`check_limits` limits the messages");
-    let mut tries = router.limits().tries(Patience::Full);
+    let mut tries = router.limits().tries(RetryFor::Full);
     let (mut sequence, mut doubt) = (None, None);
     loop {
         let stamped = sequencer.as_ref().map(|sequencer| {

@@ -11,7 +11,7 @@ use crate::idempotence::{Lost, PartitionProducers};
 use crate::publish::publisher::Company;
 use crate::publish::window::Window;
 use crate::publish::{AckFuture, Outgoing, ProducerWindow, Publisher};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// A publisher that can have many messages outstanding. Cheap to clone; clones share the window.
 ///
@@ -80,7 +80,7 @@ impl Producer {
         let Some(id) = identity.named_id() else {
             return Err(CallError::unsent(&"any", Code::InvalidArgument, "the producer has no name".to_owned()));
         };
-        let mut tries = router.limits().tries(Patience::Full);
+        let mut tries = router.limits().tries(RetryFor::Full);
         let last = loop {
             match PartitionProducers::fetch(router, (stream, partition), Some(id)).await?.producers.pop() {
                 None => return Ok(None),

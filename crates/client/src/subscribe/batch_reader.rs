@@ -7,7 +7,7 @@ use liftbridge_commitlog::OpenBatch;
 
 use crate::cluster::Router;
 use crate::error::SubscribeError;
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::Subscribe;
 use crate::subscribe::batch_call::BatchCall;
 use crate::subscribe::reading::Reading;
@@ -33,7 +33,7 @@ pub struct BatchReader(Reading<BatchCall>);
 
 impl BatchReader {
     pub(crate) async fn begin(router: Arc<Router>, subscribe: Subscribe) -> Result<Self, SubscribeError> {
-        Reading::begin(router, subscribe, Patience::Full).await.map(Self)
+        Reading::begin(router, subscribe, RetryFor::Full).await.map(Self)
     }
 
     /// The next batch. Waits for it if necessary. `None` at the end, or after an error. Cancel safe.

@@ -12,7 +12,7 @@ use tracing::debug;
 
 use crate::cluster::{Address, Read, Router};
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::Subscribe;
 use crate::subscribe::reading::{Interruption, ReadCall};
 
@@ -27,9 +27,9 @@ pub(crate) struct Begun<C: ReadCall> {
 pub(crate) async fn begin<C: ReadCall>(
     router: &Arc<Router>,
     subscribe: &Subscribe,
-    patience: Patience,
+    retry_for: RetryFor,
 ) -> Result<Begun<C>, SubscribeError> {
-    let mut tries = router.limits().tries(patience);
+    let mut tries = router.limits().tries(retry_for);
     let (mut asked_again, mut refusal) = (false, None);
     loop {
         let error = match begin_once(router, tries.time_left(), subscribe).await {

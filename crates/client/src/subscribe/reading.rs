@@ -17,7 +17,7 @@ use tracing::info;
 
 use crate::cluster::{Address, Router};
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::handshake::{self, Begun};
 use crate::subscribe::{Start, Subscribe};
 
@@ -100,9 +100,9 @@ impl<C: ReadCall> Reading<C> {
     pub(crate) async fn begin(
         router: Arc<Router>,
         subscribe: Subscribe,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<Self, SubscribeError> {
-        let begun = handshake::begin(&router, &subscribe, patience).await?;
+        let begun = handshake::begin(&router, &subscribe, retry_for).await?;
         let mut subscription =
             Self { router, rest: subscribe, last: None, moved_to: None, interruption: None, phase: Phase::Ended };
         subscription.receive(begun);
@@ -215,7 +215,7 @@ async fn go_on<C: ReadCall>(
     let mut last_error = SubscribeError::Call(cause);
     router.cache().forget_streams();
     loop {
-        match tokio::time::timeout_at(until, handshake::begin(&router, &rest, Patience::Full)).await {
+        match tokio::time::timeout_at(until, handshake::begin(&router, &rest, RetryFor::Full)).await {
             Ok(Ok(begun)) => return Ok(Some(begun)),
             Ok(Err(SubscribeError::NothingToRead { .. })) => return Ok(None),
             Ok(Err(

@@ -9,7 +9,7 @@ use liftbridge_types::Offset;
 
 use crate::cluster::Router;
 use crate::error::{CallError, SubscribeError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 use crate::subscribe::message_call::MessageCall;
 use crate::subscribe::reading::Reading;
 use crate::subscribe::{ReceivedMessage, Subscribe};
@@ -29,9 +29,9 @@ impl Subscription {
     pub(crate) async fn begin(
         router: Arc<Router>,
         subscribe: Subscribe,
-        patience: Patience,
+        retry_for: RetryFor,
     ) -> Result<Self, SubscribeError> {
-        Reading::begin(router, subscribe, patience).await.map(Self)
+        Reading::begin(router, subscribe, retry_for).await.map(Self)
     }
 
     /// Where the consumer group continues after its position turned out to be beyond the end of the partition.

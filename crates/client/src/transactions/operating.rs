@@ -8,7 +8,7 @@ use liftbridge_types::{Offset, PartitionId, Timestamp};
 use crate::client::Client;
 use crate::cluster::{AdminClient, TransactionsClient};
 use crate::error::{AbortCause, CallError, PartitionName};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// How far the messages of a partition reach. The ends differ only in a partition with transactions or gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Client {
     ) -> Result<Vec<TransactionInfo>, CallError> {
         let open_in = Some(v1::TransactionPartition { stream: stream.to_owned(), partition: partition.to_wire() });
         let request = v1::ListTransactionsRequest { open_in, ..Default::default() };
-        let listed = self.router().call_leader((stream, partition), Patience::Full, request, list).await?;
+        let listed = self.router().call_leader((stream, partition), RetryFor::Full, request, list).await?;
         Ok(listed.transactions.into_iter().map(info).collect())
     }
 
@@ -142,7 +142,7 @@ impl Client {
             agreed_only: false,
         };
         let call = |mut it: AdminClient, request| async move { it.explain_partition(request).await };
-        let explained = self.router().call_leader((stream, partition), Patience::Brief, request, call).await?;
+        let explained = self.router().call_leader((stream, partition), RetryFor::Brief, request, call).await?;
         Ok(explained.log)
     }
 

@@ -370,17 +370,17 @@ fn a_caller_ends_a_pass_whenever_it_likes() {
     let volume = FaultyVolume::new(1);
     let keys = "a a a a a a a a a a a a a a a a a a a a";
     let mut log = filled(&volume, options(), keys);
-    for patience in 0..30 {
+    for timeout in 0..30 {
         let mut compaction = log.begin_compaction(Timestamp::MAX, Offset::new(20)).unwrap();
         let mut batches = 0;
         let ended = compaction.run(|_| {
             batches += 1;
-            if batches > patience { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if batches > timeout { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         if ended.is_ok() {
-            return assert!(patience > 20, "all is read once at least");
+            return assert!(timeout > 20, "all is read once at least");
         }
-        assert!(!files(&volume).iter().any(|name| name.ends_with(".tmp")), "after {patience}");
+        assert!(!files(&volume).iter().any(|name| name.ends_with(".tmp")), "after {timeout}");
     }
     panic!("it never comes to an end");
 }

@@ -68,7 +68,7 @@ impl Machine for Cursors {
         unit: "bytes",
         remedy: "remove some with `liftbridge-admin cursors delete` or `groups delete`; the stream has their names and owners",
     };
-    const LOAD_PATIENCE: Duration = Duration::from_secs(5);
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
     const FOLLOWS_LOG: bool = true;
 
     fn replay(&mut self, record: &Record) -> Result<(), String> {

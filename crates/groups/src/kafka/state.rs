@@ -60,7 +60,7 @@ impl Machine for Groups {
     type Answer = Deferred;
 
     const TABLE: &'static SharedTable = &MEMORY;
-    const LOAD_PATIENCE: Duration = Duration::from_secs(2);
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
     /// After the loading, the groups are ahead of their records: members that join are in none.
     const FOLLOWS_LOG: bool = false;
 

@@ -21,7 +21,7 @@ use crate::refusal::Refusal;
 
 /// The most bytes of a request, besides its message.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
-const ACK_PATIENCE: Duration = Duration::from_secs(10);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A stream, a server, a queue or a backup, and the state that it should get.
 #[derive(Deserialize)]
@@ -85,11 +85,11 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
     };
     let partition = written.partition.or_else(|| partition_of_key(&message, &stream)).unwrap_or_default();
     let policy = if written.waits_for_all { AckPolicy::All } else { AckPolicy::Leader };
-    caller.wait_for_turn(Limit::Produce, message.payload_bytes() as u64, Some(ACK_PATIENCE)).await?;
+    caller.wait_for_turn(Limit::Produce, message.payload_bytes() as u64, Some(ACK_TIMEOUT)).await?;
     let publish = caller.admit(Publish::new(name.into(), partition.cast_signed(), message, policy))?;
     let (_waits, began, (reply, outcome)) =
         (console.api.lifetime.publishes.token(), Instant::now(), PublishReply::one());
-    let stored = timeout(ACK_PATIENCE, async {
+    let stored = timeout(ACK_TIMEOUT, async {
         broker.publishing().publish(publish, reply).await;
         outcome.await.unwrap_or(Err(PublishError::Closed))
     });

@@ -21,7 +21,7 @@ const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// A body that holds this much has to go on arriving at a useful rate.
 const PACED_BYTES_MIN: usize = 1024 * 1024;
 /// How long a request waits for room.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The beginning of a body, or all of it.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl HeldBody {
         while bytes <= WHOLE_BODY_BYTES_MAX {
             let size = bytes + body.decompressor_bytes();
             if !held.room.try_resize(size) {
-                let growing = timeout(PATIENCE, held.room.grow_until_complete(size));
+                let growing = timeout(TIMEOUT, held.room.grow_until_complete(size));
                 let grown = api.lifetime.stopping.run_until_cancelled(growing).await.ok_or_else(Refusal::stopping)?;
                 grown.map_err(|_| held.room.refuse())?;
                 // The wait was not the client's fault.

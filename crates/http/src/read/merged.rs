@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use super::filter::{Filter, Match};
 use super::position::Position;
 use super::request::{ReadRequest, Start};
-use super::source::{Admitted, LOOKUPS_AT_ONCE, PATIENCE, Source};
+use super::source::{Admitted, LOOKUPS_AT_ONCE, Source, TIMEOUT};
 use super::window::{Direction, Search, Window};
 use crate::context::{Api, Caller};
 use crate::refusal::{Code, Refusal};
@@ -32,7 +32,7 @@ const FIRST_FILTERED_WIDTHS: u64 = 8192;
 /// The partitions share this memory. The one whose turn it is can always hold one message.
 const HELD_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long the other partitions wait for one that has no leader.
-const ELECTION_PATIENCE: Duration = Duration::from_millis(500);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// Stands in a position for a partition whose start was not found. The text of a position has no higher offset.
 const UNKNOWN: Offset = Offset::new(i64::MAX.unsigned_abs());
 
@@ -124,7 +124,7 @@ impl MergedReader {
             let (search, partition, known) = (Arc::clone(&self.search), lane.partition, lane.start);
             let reading = async move {
                 let start = match wanted {
-                    Some(wanted) => search.source.find(partition, wanted, began + ELECTION_PATIENCE).await?,
+                    Some(wanted) => search.source.find(partition, wanted, began + ELECTION_TIMEOUT).await?,
                     None if known == UNKNOWN => {
                         let text = format!("partition {partition} was not read when this search began: search again");
                         return Err(Refusal::unavailable(text));
@@ -136,7 +136,7 @@ impl MergedReader {
             async move { (index, reading.await) }
         };
         let reads = stream::iter(Vec::from_iter(self.lanes.iter().enumerate().map(read)));
-        let mut reads = pin!(reads.buffer_unordered(LOOKUPS_AT_ONCE).take_until(sleep_until(began + PATIENCE)));
+        let mut reads = pin!(reads.buffer_unordered(LOOKUPS_AT_ONCE).take_until(sleep_until(began + TIMEOUT)));
         while let Some((index, read)) = reads.next().await {
             self.troubles.remove(&index);
             match read {

@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::item::Values;
 use super::reader::Reader;
 use super::request::ReadRequest;
-use super::source::PATIENCE;
+use super::source::TIMEOUT;
 use crate::context::Api;
 use crate::refusal::Refusal;
 
@@ -22,11 +22,11 @@ const PAGE_BYTES_TARGET: usize = 1024 * 1024;
 /// A page takes its memory in such steps.
 const STEP_BYTES: usize = 16 * 1024;
 /// How long a page that has messages waits for more of them from the archive.
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for an empty page. A store that fails is reported earlier, after `storage.tiered.read.timeout`.
 const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// How long a page waits for a thread and for memory to decode its next value.
-const DECODE_PATIENCE: Duration = Duration::from_secs(20);
+const DECODE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An export is sent in pieces of about this size.
 const PIECE_BYTES_TARGET: usize = 64 * 1024;
@@ -42,8 +42,11 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
         && room.try_resize(json.len() / STEP_BYTES * STEP_BYTES)
     {
         let filling = reader.fill_without_archive();
-        let filled =
-            if request.values == Values::Decoded { timeout(DECODE_PATIENCE, filling).await } else { Ok(filling.await) };
+        let filled = if request.values == Values::Decoded {
+            tokio::time::timeout(DECODE_TIMEOUT, filling).await
+        } else {
+            Ok(filling.await)
+        };
         let has_item = match filled {
             Ok(filled) => filled?,
             Err(_) if count > 0 || !gaps.is_empty() => break,
@@ -58,8 +61,8 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
             continue;
         }
         if reader.waits_for_archive() {
-            let patience = if count > 0 || !gaps.is_empty() { ARCHIVE_PATIENCE } else { ARCHIVE_WAIT_MAX };
-            match stopping.run_until_cancelled(timeout_at(begun + patience, reader.wait_for_news())).await {
+            let timeout = if count > 0 || !gaps.is_empty() { ARCHIVE_TIMEOUT } else { ARCHIVE_WAIT_MAX };
+            match stopping.run_until_cancelled(timeout_at(begun + timeout, reader.wait_for_news())).await {
                 Some(Ok(news)) => news?,
                 _ if count > 0 || !gaps.is_empty() => break,
                 Some(Err(_)) => return Err(Refusal::unavailable("archived messages have not come yet: try again")),
@@ -67,7 +70,7 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
             }
             continue;
         }
-        let deadline = begun + if reader.trouble().is_some() { request.wait.max(PATIENCE) } else { request.wait };
+        let deadline = begun + if reader.trouble().is_some() { request.wait.max(TIMEOUT) } else { request.wait };
         if count > 0 || !gaps.is_empty() || deadline <= Instant::now() {
             break;
         }
@@ -112,7 +115,7 @@ struct Export {
 impl Export {
     /// The next lines; empty at the end.
     async fn next_piece(&mut self) -> Result<Vec<u8>, Refusal> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.left > 0 && !self.reader.fill().await? {
             let Some(trouble) = self.reader.trouble().cloned() else { break };
             timeout_at(deadline, self.reader.wait_for_news()).await.map_err(|_| trouble)??;

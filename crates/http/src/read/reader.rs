@@ -22,7 +22,7 @@ use super::decoder::{DecodeStep, DecodedJson, Outputs};
 use super::item::{Gap, GapReason, Item, ItemWriter, Values};
 use super::position::Position;
 use super::request::{ReadRequest, Start};
-use super::source::{Admitted, LOOKUPS_AT_ONCE, PATIENCE, RETRY_PAUSE, Source, at};
+use super::source::{Admitted, LOOKUPS_AT_ONCE, RETRY_PAUSE, Source, TIMEOUT, at};
 use crate::context::Api;
 use crate::refusal::{Code, Refusal};
 
@@ -73,7 +73,7 @@ impl Reader {
         let refused = source.caller.gate.until_refused(&Need::on(Action::Subscribe, &request.stream)).fuse();
         let created_at = source.stream.created_at;
         let writer = ItemWriter::new(&source.stream.subject, partitions.clone(), request.values);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let starts =
             stream::iter(partitions.clone()).map(|partition| start_of(&source, partition, &request.start, deadline));
         let offsets: Vec<Offset> = starts.buffered(LOOKUPS_AT_ONCE).try_collect().await?;

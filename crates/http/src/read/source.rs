@@ -19,7 +19,7 @@ use crate::refusal::{Code, Refusal};
 /// How many partitions are asked for their start at the same time.
 pub(super) const LOOKUPS_AT_ONCE: usize = 16;
 /// How long a read waits for a partition that cannot be read, for example during an election.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long after a failure a partition is tried again.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// A partition can stay paused for days, so the pause grows up to this.

@@ -10,7 +10,6 @@ use liftbridge_kafka_codec::messages::consumer_group_describe::{self as describe
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 use liftbridge_types::StreamId;
 use tokio::task::consume_budget;
-use tokio::time::timeout;
 
 use super::acl_mapping::authorized_operations;
 use super::distinct;
@@ -100,8 +99,10 @@ async fn matching_topics(client: &Client, beat: &Beat) -> Result<Vec<String>, Fa
     }
     // A member must stay in its group while other work of its user has the threads. It gets new topics later.
     let session_ms = u64::try_from(beat.session_timeout_ms).ok().filter(|ms| *ms > 0);
-    let patience = session_ms.map_or(REMATCH_TIME_MAX, |ms| REMATCH_TIME_MAX.min(Duration::from_millis(ms / 3)));
-    timeout(patience, matching).await.unwrap_or_else(|_| Ok(known.topics.into_iter().map(|topic| topic.name).collect()))
+    let timeout = session_ms.map_or(REMATCH_TIME_MAX, |ms| REMATCH_TIME_MAX.min(Duration::from_millis(ms / 3)));
+    tokio::time::timeout(timeout, matching)
+        .await
+        .unwrap_or_else(|_| Ok(known.topics.into_iter().map(|topic| topic.name).collect()))
 }
 
 /// The listed topics whose whole name matches.

@@ -27,7 +27,7 @@ const EARLIEST_LOCAL: i64 = -4;
 /// Older clients do not know `OFFSET_NOT_AVAILABLE`.
 const NOT_AVAILABLE_VERSION: i16 = 5;
 /// How long a lookup by time may read. The client then asks again, and the lookup goes on where it was.
-const LOOKUP_PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
+const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// How many partitions of a topic are looked up at once. A lookup by time may wait for the archive.
 const LOOKUPS_AT_ONCE: usize = 16;
 
@@ -53,7 +53,7 @@ fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedParti
 }
 
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
-    let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_PATIENCE);
+    let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_TIMEOUT);
     for topic in request.topics {
         consume_budget().await;
         let mut partitions = Vec::new();

@@ -28,7 +28,7 @@ use crate::session::{Client, Closing};
 const ZSTD_VERSION: i16 = 7;
 /// The limits of the time for which a response waits for commits. Kafka's leader waits for no sync, so clients choose
 /// short times, or 0.
-const PATIENCE_MS: (i32, i32) = (1000, 5 * 60 * 1000);
+const TIMEOUT_MS: (i32, i32) = (1000, 5 * 60 * 1000);
 /// How many refusals of one response have a text. Otherwise a small request could ask for a huge response.
 const EXPLAINED_MAX: usize = 16;
 
@@ -50,7 +50,7 @@ struct Handed {
 }
 
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
-    let timeout = Duration::from_millis(request.timeout_ms.clamp(PATIENCE_MS.0, PATIENCE_MS.1).unsigned_abs().into());
+    let timeout = Duration::from_millis(request.timeout_ms.clamp(TIMEOUT_MS.0, TIMEOUT_MS.1).unsigned_abs().into());
     let wants_response = request.acks != 0;
     let (mut topics, mut effort) = (Vec::with_capacity(request.topic_data.len()), Effort::new(timeout, wants_response));
     let (mut partition_count, mut refused_count) = (0, 0);

@@ -29,7 +29,7 @@ pub(super) struct Effort {
     /// When the request times out.
     pub(super) end: Instant,
     /// The end of its waits for the quota. `None` with `acks=0`, because such a producer would not repeat a batch.
-    patient_until: Option<Instant>,
+    waits_until: Option<Instant>,
     turn_began: Instant,
     unpacked_bytes: usize,
     refused_bytes: usize,
@@ -44,7 +44,7 @@ impl Effort {
         Self {
             end: now + timeout,
             // The rest of the time is for storing the batch, so that its producer learns the outcome.
-            patient_until: wants_response.then(|| now + QUOTA_WAIT_MAX.min(timeout / 4 * 3)),
+            waits_until: wants_response.then(|| now + QUOTA_WAIT_MAX.min(timeout / 4 * 3)),
             turn_began: now,
             unpacked_bytes: 0,
             refused_bytes: 0,
@@ -92,8 +92,8 @@ impl Effort {
 
     /// Waits until the quota lets these bytes pass. So requests on many connections pass one by one.
     pub(super) async fn wait_for_quota(&mut self, client: &Client, topic: &str, bytes: usize) -> Result<(), Failure> {
-        let patience = self.patient_until.map(|end| end.saturating_duration_since(Instant::now()));
-        let turn = client.caller.wait_for_turn(Limit::Produce, bytes as u64, patience);
+        let timeout = self.waits_until.map(|end| end.saturating_duration_since(Instant::now()));
+        let turn = client.caller.wait_for_turn(Limit::Produce, bytes as u64, timeout);
         let waited = tokio::select! {
             biased;
             waited = turn => waited,

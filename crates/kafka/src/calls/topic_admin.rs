@@ -27,7 +27,7 @@ use crate::topic_configs::is_only_compacted;
 /// Stands for the high watermark in `DeleteRecords`.
 const HIGH_WATERMARK: i64 = -1;
 /// How long `DeleteRecords` waits at most for the end of the transactions that have its records.
-const MARKERS_PATIENCE: Duration = Duration::from_secs(5);
+const MARKERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The name under which the data directory is shown. Clients need not know its path.
 const LOG_DIR: &str = "/data";
 
@@ -65,8 +65,8 @@ pub(super) async fn delete_records(
     _version: i16,
 ) -> delete_records::Response {
     let (broker, mut topics) = (client.broker_within(request.timeout_ms), Vec::new());
-    let patience = Duration::from_millis((request.timeout_ms / 2).try_into().unwrap_or_default());
-    let markers_due = Instant::now() + patience.min(MARKERS_PATIENCE);
+    let timeout = Duration::from_millis((request.timeout_ms / 2).try_into().unwrap_or_default());
+    let markers_due = Instant::now() + timeout.min(MARKERS_TIMEOUT);
     for topic in request.topics {
         consume_budget().await;
         let mut partitions = Vec::new();

@@ -26,7 +26,7 @@ impl Machine for Counter {
     type Answer = Infallible;
 
     const TABLE: &'static SharedTable = &SharedTable { label: "counter", name: "", unit: "", remedy: "" };
-    const LOAD_PATIENCE: Duration = Duration::from_secs(20);
+    const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
     const FOLLOWS_LOG: bool = true;
 
     fn replay(&mut self, _: &Record) -> Result<(), String> {

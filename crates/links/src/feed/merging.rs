@@ -26,8 +26,8 @@ const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
 /// How often a range with nothing to store is noted. One that is not noted is only read again.
 const PASSED_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a round that a publisher has overtaken waits for that commit.
-const COMMIT_PATIENCE: Duration = Duration::from_millis(20);
-const TRANSACTION_PATIENCE: Duration = Duration::from_secs(1);
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(20);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The search for the last incarnation ends after so many in a row that have stored nothing, and before ids repeat.
 const EMPTY_INCARNATIONS_MAX: u32 = 4;
 const INCARNATIONS_MAX: u32 = 250;
@@ -170,10 +170,10 @@ impl Merge<'_> {
             while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
                 if !self.led.status().is_held_back() {
                     held_since = None;
-                } else if held_since.get_or_insert_with(Instant::now).elapsed() > TRANSACTION_PATIENCE {
+                } else if held_since.get_or_insert_with(Instant::now).elapsed() > TRANSACTION_TIMEOUT {
                     return Err(waiting("an open transaction here has one of the keys"));
                 }
-                let _ = timeout(COMMIT_PATIENCE, self.led.changed()).await;
+                let _ = timeout(COMMIT_TIMEOUT, self.led.changed()).await;
                 self.after = Last::of(self.led, self.producer).await?.map(|last| last.there);
             }
             self.rivals.iter_mut().for_each(Rivals::end_round);

@@ -22,7 +22,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
 use crate::Links;
-use crate::own_log::{ARCHIVE_PATIENCE, READ_BYTES_MAX, mark_at, new_reader};
+use crate::own_log::{ARCHIVE_TIMEOUT, READ_BYTES_MAX, mark_at, new_reader};
 use crate::remote::another_cluster;
 use crate::rules::{gaps, marks};
 use crate::stored::Stream;
@@ -33,7 +33,7 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(10);
 const PART_BYTES_MAX: usize = 64 * 1024;
 const SLOTS_MAX: usize = 100_000;
 /// How long a read waits for its memory. Then the link's status gets the reason.
-const MEMORY_PATIENCE: Duration = Duration::from_secs(10);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// About the memory of the task of one partition.
 const TASK_BYTES: usize = 4096;
@@ -308,12 +308,12 @@ impl Sender {
         let mut turn = self.turn.lock().await;
         let bytes_max = self.room(&turn).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
         let mut memory = self.caller.claim_for_deliveries();
-        timeout(MEMORY_PATIENCE, memory.resize(bytes_max)).await.map_err(|_| no_room(&memory))?;
+        timeout(MEMORY_TIMEOUT, memory.resize(bytes_max)).await.map_err(|_| no_room(&memory))?;
         let read = match led.read_for_copy(start, bytes_max, reader).await {
             Ok(read) if read.is_on_its_way => {
                 drop(turn);
                 drop(memory);
-                let _ = timeout(ARCHIVE_PATIENCE, led.wait_for_block(start, reader)).await;
+                let _ = timeout(ARCHIVE_TIMEOUT, led.wait_for_block(start, reader)).await;
                 return led.archive_outage().map(unreadable).map_or(Ok(start), Err);
             }
             Ok(read) => read,

@@ -3,7 +3,7 @@
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use super::{Metadata, Request, Shared, patience};
+use super::{Metadata, Request, Shared, timeout};
 use crate::log_index::LogIndex;
 use crate::raft_node::RaftNode;
 
@@ -43,7 +43,7 @@ impl Metadata {
         }
         *worked_at = now;
         match self.shared.work(node, now, first.into_iter().chain(requests.try_iter())) {
-            Ok(_) => *due = patience(node, now).map(|patience| now + patience),
+            Ok(_) => *due = timeout(node, now).map(|timeout| now + timeout),
             Err(failure) => drop(slot.take().map(|stepped| self.shared.fail(stepped.node, failure.to_string()))),
         }
     }

@@ -14,7 +14,7 @@ use crate::node_id::RaftId;
 /// once.
 const TICKS_AT_ONCE_MAX: u32 = 2;
 /// How long a snapshot may be under way to a server before it is sent again.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RaftNode {
     /// Whether the node needs ticks, which is so if there are other members.
@@ -192,7 +192,7 @@ impl RaftNode {
         let (now, raw) = (self.now, &mut self.raw);
         self.snapshots_under_way.retain(|id, since| {
             let under_way = raw.raft.prs().get(*id).is_some_and(|progress| progress.state == ProgressState::Snapshot);
-            let lost = under_way && now.saturating_sub(*since) >= SNAPSHOT_PATIENCE;
+            let lost = under_way && now.saturating_sub(*since) >= SNAPSHOT_TIMEOUT;
             if lost {
                 raw.report_snapshot(*id, SnapshotStatus::Failure);
             }

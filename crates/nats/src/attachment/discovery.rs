@@ -22,7 +22,7 @@ use crate::own_messages::{Marks, is_of_other_cluster};
 use crate::questions::Questions;
 
 /// The timeout for the connection, and for the answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds members of a cluster by its namespace. The members have to be attached to the same NATS servers.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl NatsDiscovery {
 impl Discovery for NatsDiscovery {
     fn find(&self) -> Pin<Box<dyn Future<Output = Found> + Send + '_>> {
         Box::pin(async move {
-            let asked = tokio::time::timeout(PATIENCE, self.ask()).await;
+            let asked = tokio::time::timeout(TIMEOUT, self.ask()).await;
             let answer = asked.unwrap_or_else(|_| {
                 Err("no server has answered, and the NATS servers have not said that there is none".to_owned())
             });

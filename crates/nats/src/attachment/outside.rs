@@ -26,7 +26,7 @@ use crate::network::Network;
 use crate::questions::Questions;
 
 /// How long the creation of a stream waits for the stream's subscriptions.
-const REACHED_PATIENCE: Duration = Duration::from_secs(2);
+const REACHED_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which an unanswered question is asked again.
 const ASKING_INTERVAL: Duration = Duration::from_millis(100);
 /// The most questions that are answered at the same time.
@@ -130,7 +130,7 @@ impl Network for Outside {
                 }
                 join_all(leaders.iter().map(|leader| self.reaches_at(stream, leader))).await;
             };
-            if tokio::time::timeout(REACHED_PATIENCE, reached).await.is_err() {
+            if tokio::time::timeout(REACHED_TIMEOUT, reached).await.is_err() {
                 tracing::warn!(%stream, "created, but messages published over NATS may not reach it yet");
             }
         })
@@ -148,7 +148,7 @@ pub(super) async fn answer_questions(
         .for_each_concurrent(QUESTIONS_MAX, |question| async move {
             let (Some(reply), Ok(stream)) = (question.reply, str::from_utf8(&question.payload)) else { return };
             // The asking server does not wait longer than this.
-            if tokio::time::timeout(REACHED_PATIENCE, reached.wait_for(stream)).await.is_ok() {
+            if tokio::time::timeout(REACHED_TIMEOUT, reached.wait_for(stream)).await.is_ok() {
                 network.publish(&reply, Bytes::new());
             }
         })

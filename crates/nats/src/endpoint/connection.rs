@@ -20,7 +20,7 @@ use crate::endpoint::unfinished::Unfinished;
 use crate::input::Input;
 
 /// How long a publisher waits for a subscriber that does not keep up, before it may go on.
-const PATIENCE_WITH_SLOW: Duration = Duration::from_millis(10);
+const TIMEOUT_WITH_SLOW: Duration = Duration::from_millis(10);
 /// How long a client may take to close the connection after it was sent the last line.
 const FAREWELL_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -216,7 +216,7 @@ async fn take_in(
         waiting.await;
     }
     if let Some(behind) = behind {
-        let _ = timeout(PATIENCE_WITH_SLOW, behind.outbox.until_caught_up()).await;
+        let _ = timeout(TIMEOUT_WITH_SLOW, behind.outbox.until_caught_up()).await;
     }
     Some((said, missing))
 }

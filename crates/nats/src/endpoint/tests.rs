@@ -13,12 +13,12 @@ use crate::{Forbidden, Intake, Published, Sender, Waiting};
 use liftbridge_gate::{GateConfig, ListenerLimits};
 
 /// The timeout for each step. Nothing in a test takes this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what} did not happen within {PATIENCE:?}"),
+        Err(_) => panic!("{what} did not happen within {TIMEOUT:?}"),
     }
 }
 
@@ -197,7 +197,7 @@ async fn clients_are_spoken_to_in_private() {
     let tls = EndpointTls {
         current: Arc::new(move || Arc::clone(&server)),
         asks_clients: false,
-        handshake_time_max: PATIENCE,
+        handshake_time_max: TIMEOUT,
         handshake_first: HandshakeFirst::No,
     };
     let endpoint = start(EndpointConfig { tls: Some(tls.clone()), ..config() }).await;
@@ -226,7 +226,7 @@ async fn clients_are_spoken_to_in_private() {
     let moment = Duration::from_millis(1);
     for (handshake_first, options) in [
         (HandshakeFirst::Yes, options().tls_first()),
-        (HandshakeFirst::Within(PATIENCE), options().tls_first()),
+        (HandshakeFirst::Within(TIMEOUT), options().tls_first()),
         (HandshakeFirst::Within(moment), options()),
     ] {
         let tls = EndpointTls { handshake_first, ..tls.clone() };
@@ -260,7 +260,7 @@ async fn one_client_too_many_is_turned_away_until_another_goes() {
 
 #[tokio::test]
 async fn silent_clients_are_sent_away() {
-    let (short, never) = (Duration::from_millis(1), PATIENCE * 2);
+    let (short, never) = (Duration::from_millis(1), TIMEOUT * 2);
     let token = Authorization::Token(EndpointSecret::new("secret"));
     let strict =
         EndpointConfig { authorization: token, authorization_time_max: short, ping_interval: never, ..config() };
@@ -354,7 +354,7 @@ async fn a_server_that_stops_says_so_and_still_delivers_everything_published_bef
     let until_told = async { while events.recv().await.unwrap() != Event::LameDuckMode {} };
     within("the news", until_told).await;
     endpoint.network().publish("a", "last".into());
-    within("the end", endpoint.stop(PATIENCE)).await;
+    within("the end", endpoint.stop(TIMEOUT)).await;
     assert_eq!(&within("a message", messages.next()).await.unwrap().payload[..], b"last");
     let until_over = async { while events.recv().await.unwrap() != Event::Disconnected {} };
     within("the end of the connection", until_over).await;

@@ -19,7 +19,7 @@ const CHUNK_BYTES_MAX: usize = 64 * 1024;
 /// The time after which a frame is sent again if there was no room for it.
 const REPEAT_AFTER: Duration = Duration::from_millis(5);
 /// How long a frame may wait for room. A link that has none for so long counts as broken.
-const ROOM_PATIENCE: Duration = Duration::from_secs(10);
+const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This server's end of a tunnel. Dropping it closes the tunnel.
 pub(crate) struct TunnelEnd {
@@ -81,7 +81,7 @@ impl TunnelEnd {
 async fn send(tunnels: &Tunnels, (server, connection): &TunnelId, data: Bytes) -> io::Result<()> {
     let (frame, begin) = (frame::write(*connection, Step::Data(data)), Instant::now());
     while !tunnels.frames.send(server, frame.clone()) {
-        if begin.elapsed() > ROOM_PATIENCE || !tunnels.linked.lock().contains_key(server) {
+        if begin.elapsed() > ROOM_TIMEOUT || !tunnels.linked.lock().contains_key(server) {
             return Err(io::ErrorKind::TimedOut.into());
         }
         sleep(REPEAT_AFTER).await;

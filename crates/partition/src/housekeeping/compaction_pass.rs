@@ -16,7 +16,7 @@ use crate::partition::Partition;
 use crate::turn::{Abandoned, AfterTurn, Duty, Event, Job};
 
 /// A failed compaction is tried again after this many cleaning intervals, unless the log is cleaned before.
-const PATIENCE: u32 = 12;
+const TIMEOUT: u32 = 12;
 /// Bytes to read between two rests.
 const WORK_BYTES: u64 = 1024 * 1024;
 
@@ -97,5 +97,5 @@ impl CompactionPass {
 /// Schedules another try after a failed compaction, as there may be no other reason to clean the log. The wait is
 /// long, because a try may fill the disk up to the last byte for a moment.
 pub(super) fn compact_later(partition: &Arc<Partition>, cleaner_interval: Duration) {
-    partition.remind(cleaner_interval * PATIENCE, Duty::Clean);
+    partition.remind(cleaner_interval * TIMEOUT, Duty::Clean);
 }

@@ -13,7 +13,7 @@ use crate::requests::{StartPosition, StopPosition};
 use crate::testing::{Node, PartitionTesting, request};
 
 /// How often a test asks an idle partition to settle. By then, a compaction pass beside its turns must have ended.
-const PATIENCE: usize = 1_000_000;
+const TIMEOUT: usize = 1_000_000;
 
 /// Settings for a compacted log with one segment for each batch.
 pub(crate) fn compacted(spec: &mut PartitionSpec) {
@@ -59,7 +59,7 @@ pub(crate) fn left(partition: &Partition) -> BTreeSet<u64> {
 /// Waits until only these offsets are left.
 pub(crate) async fn settle_to(partition: &Arc<Partition>, expected: &[u64]) {
     let expected: BTreeSet<u64> = expected.iter().copied().collect();
-    for _ in 0..PATIENCE {
+    for _ in 0..TIMEOUT {
         partition.settle().await;
         if left(partition) == expected {
             return;
@@ -168,7 +168,7 @@ async fn a_tombstone_is_shown_while_the_archive_stands_in_for_damaged_files() {
 /// Waits until readers get only these offsets. Until then they must also get `tombstone`. Only a read that overlaps
 /// with the last compaction may get the old message without it.
 pub(crate) async fn settle_to_seen(partition: &Arc<Partition>, expected: &[u64], tombstone: u64) {
-    for _ in 0..PATIENCE {
+    for _ in 0..TIMEOUT {
         partition.settle().await;
         let mut offsets = seen(partition).await;
         if !offsets.contains(&tombstone) {

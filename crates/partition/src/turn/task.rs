@@ -111,7 +111,7 @@ impl<'a> Turn<'a> {
         let Some(replica) = self.core.state.replica() else { return };
         let batch_wait = &mut replica.open.batch_wait;
         let Some(wait) = batch_wait.next_wait().filter(|_| self.partition.host.workers.has_threads()) else { return };
-        let until = Instant::now() + wait.patience;
+        let until = Instant::now() + wait.timeout;
         let mut mailbox = self.partition.mailbox.lock();
         mailbox.expect_more(wait.publisher_count);
         self.partition.host.workers.blocking(|| {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long a job waits for the threads that are at work, before another one joins them.
-const PATIENCE: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_millis(1);
 
 /// Work that takes turns on a worker. At most one turn of it may be queued or under way at a time.
 pub(crate) trait Job: Send + Sync + 'static {
@@ -261,7 +261,7 @@ impl<J: Job> Shared<J> {
             } else {
                 let due = queue.taken + queue.jobs.len() as u64;
                 queue.is_watched = true;
-                bell.wait_for(&mut queue, PATIENCE);
+                bell.wait_for(&mut queue, TIMEOUT);
                 (queue.is_watched, is_at_work) = (false, queue.taken < due);
             }
         }

@@ -15,11 +15,11 @@ use std::time::Duration;
 /// Fewer publishers than this are not waited for: the wait would cost as much as it gains.
 const EXPECTED_MIN: usize = 4;
 /// A wait takes at most the time of the last sync, divided by this.
-const PATIENCE_DIVISOR: u32 = 2;
+const TIMEOUT_DIVISOR: u32 = 2;
 /// The longest wait, however slow the medium.
-const PATIENCE_MAX: Duration = Duration::from_millis(1);
+const TIMEOUT_MAX: Duration = Duration::from_millis(1);
 /// For messages that are compressed together, a wait may take at least this long, however fast the medium.
-const PACKING_PATIENCE: Duration = Duration::from_micros(500);
+const PACKING_TIMEOUT: Duration = Duration::from_micros(500);
 /// Most turns in a row that do not wait, after waits in vain.
 const SKIPS_MAX: u32 = 64;
 
@@ -29,14 +29,14 @@ pub(crate) struct Wait {
     /// How many publishes: as many as were under way when the last sync ended.
     pub(crate) publisher_count: usize,
     /// The longest time to wait for them.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// What the last syncs have shown about a partition's publishers.
 #[derive(Debug, Default)]
 pub(crate) struct BatchWait {
     expected: usize,
-    patience: Duration,
+    timeout: Duration,
     /// How many of the next turns do not wait.
     skips: u32,
     /// How many turns do not wait after the next wait in vain.
@@ -49,26 +49,26 @@ impl BatchWait {
     pub(crate) fn on_synced(&mut self, answered: usize, waiting: usize, sync_time: Duration) {
         // Without answered publishers, there is none that could come back.
         self.expected = if answered == 0 { 0 } else { answered + waiting };
-        self.patience = (sync_time / PATIENCE_DIVISOR).min(PATIENCE_MAX);
+        self.timeout = (sync_time / TIMEOUT_DIVISOR).min(TIMEOUT_MAX);
     }
 
     /// Notes that a turn stored this many messages and compressed them together.
     pub(crate) fn on_packed(&mut self, stored: usize) {
         self.expected = self.expected.max(stored);
-        self.patience = self.patience.max(PACKING_PATIENCE);
+        self.timeout = self.timeout.max(PACKING_TIMEOUT);
     }
 
     /// What the turn that begins waits for; `None` = it does not wait. Call this once a turn.
     pub(crate) fn next_wait(&mut self) -> Option<Wait> {
         let publisher_count = std::mem::take(&mut self.expected);
-        if publisher_count < EXPECTED_MIN || self.patience.is_zero() {
+        if publisher_count < EXPECTED_MIN || self.timeout.is_zero() {
             return None;
         }
         if self.skips > 0 {
             self.skips -= 1;
             return None;
         }
-        Some(Wait { publisher_count, patience: self.patience })
+        Some(Wait { publisher_count, timeout: self.timeout })
     }
 
     /// Notes whether the expected publishers came.
@@ -89,7 +89,7 @@ mod tests {
     const SYNC: Duration = Duration::from_micros(400);
 
     fn wait_for(publisher_count: usize) -> Option<Wait> {
-        Some(Wait { publisher_count, patience: SYNC / 2 })
+        Some(Wait { publisher_count, timeout: SYNC / 2 })
     }
 
     #[test]
@@ -114,11 +114,11 @@ mod tests {
     fn compressed_messages_wait_for_as_many_as_came_before_and_a_lone_one_does_not_wait() {
         let mut batch_wait = BatchWait::default();
         batch_wait.on_packed(20);
-        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 20, patience: PACKING_PATIENCE }));
+        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 20, timeout: PACKING_TIMEOUT }));
         batch_wait.on_waited(true);
         batch_wait.on_synced(40, 24, SYNC * 10);
         batch_wait.on_packed(40);
-        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 64, patience: PATIENCE_MAX }));
+        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 64, timeout: TIMEOUT_MAX }));
         batch_wait.on_packed(1);
         assert_eq!(batch_wait.next_wait(), None);
     }
@@ -127,7 +127,7 @@ mod tests {
     fn a_slow_medium_does_not_make_it_more_patient_than_the_bound() {
         let mut batch_wait = BatchWait::default();
         batch_wait.on_synced(64, 0, Duration::from_secs(1));
-        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 64, patience: PATIENCE_MAX }));
+        assert_eq!(batch_wait.next_wait(), Some(Wait { publisher_count: 64, timeout: TIMEOUT_MAX }));
     }
 
     #[test]

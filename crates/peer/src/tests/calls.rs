@@ -44,7 +44,7 @@ async fn calls_are_answered() {
     let beat = Heartbeat { life, applied: LogIndex::new(1) };
     assert_eq!(a.ask(beat).await, Ok(HeartbeatAnswer::Alive));
     let remove = Command::RemoveBroker(liftbridge_broker::RemoveBroker { id: id("c"), forced: false });
-    let proposed = a.ask(Propose { command: remove, patience: Duration::from_secs(20) }).await;
+    let proposed = a.ask(Propose { command: remove, timeout: Duration::from_secs(20) }).await;
     assert_eq!(proposed, Ok(ProposeAnswer::Rejected(Rejection::StreamExists)));
     let correction = PositionCorrection {
         group: GroupId::new("g").unwrap(),
@@ -72,12 +72,12 @@ async fn calls_are_answered() {
 #[tokio::test]
 async fn a_cursor_is_asked_for_at_another_server() {
     let (a, b) = pair(Means::default()).await;
-    let (patience, known) = (Duration::from_secs(20), Some(StreamId::new(7)));
+    let (timeout, known) = (Duration::from_secs(20), Some(StreamId::new(7)));
     let name = CursorName { cursor: "c".to_owned(), stream: "s".to_owned(), partition: 3 };
     let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
     let found = Ok(FoundCursor { position: 3, stream: known });
     // These are more calls than may run at the same time.
-    let asked = (0..600).map(|_| a.ask(ForKeeper { request: fetch.clone(), known, patience }));
+    let asked = (0..600).map(|_| a.ask(ForKeeper { request: fetch.clone(), known, timeout }));
     assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
     let set = SetCursor {
         name,
@@ -90,7 +90,7 @@ async fn a_cursor_is_asked_for_at_another_server() {
         transaction: None,
         copy: None,
     };
-    let refused = a.ask(ForKeeper { request: set, known, patience }).await;
+    let refused = a.ask(ForKeeper { request: set, known, timeout }).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
     drop(b);
 }
@@ -118,17 +118,17 @@ async fn markers_pass_the_joins_that_wait_for_them() {
 #[tokio::test]
 async fn a_call_without_a_connection_was_not_sent_and_one_without_an_answer_may_have_happened() {
     let (a, b) = pair(Means::default()).await;
-    let patience = Duration::from_millis(50);
-    let unknown = a.ask(Propose { command: Command::SetFeatureLevel(2), patience }).await;
+    let timeout = Duration::from_millis(50);
+    let unknown = a.ask(Propose { command: Command::SetFeatureLevel(2), timeout }).await;
     assert!(matches!(unknown, Err(PeerError::Unknown { .. })), "{unknown:?}");
-    let patience = Duration::from_secs(600);
-    let cut = tokio::spawn(a.ask(Propose { command: Command::SetFeatureLevel(2), patience }));
+    let timeout = Duration::from_secs(600);
+    let cut = tokio::spawn(a.ask(Propose { command: Command::SetFeatureLevel(2), timeout }));
     let address = b.address();
     b.stop().await;
     let cut = within("the end of a cut call", cut).await.unwrap();
     a.until("b", LinkEvent::Down).await;
     assert!(matches!(cut, Err(PeerError::Unknown { .. } | PeerError::NotSent { .. })), "{cut:?}");
-    let not_sent = a.ask(Propose { command: Command::SetFeatureLevel(2), patience }).await;
+    let not_sent = a.ask(Propose { command: Command::SetFeatureLevel(2), timeout }).await;
     assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");
     let not_sent = a.peers.join(&address, join("a")).await;
     assert!(matches!(not_sent, Err(PeerError::NotSent { .. })), "{not_sent:?}");

@@ -34,7 +34,7 @@ use crate::divergence::{LogTail, Verdict};
 use crate::effect::Effect;
 
 /// How long a leader waits for answers after an unclean election. Replicas that run answer much sooner.
-const UNCLEAN_PATIENCE: Duration = Duration::from_secs(2);
+const UNCLEAN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a leader waits for the controller before it reports its loss again.
 const REPORT_RETRY: Duration = Duration::from_secs(1);
 
@@ -325,11 +325,11 @@ impl Leader {
     }
 
     fn compared_by(&self) -> Duration {
-        let patience = match self.replicas.assignment().is_led_uncleanly() {
-            true => UNCLEAN_PATIENCE,
+        let timeout = match self.replicas.assignment().is_led_uncleanly() {
+            true => UNCLEAN_TIMEOUT,
             false => self.options.lag_max,
         };
-        self.elapsed.saturating_add(patience)
+        self.elapsed.saturating_add(timeout)
     }
 
     fn follower_ids(&self) -> impl Iterator<Item = &BrokerId> {

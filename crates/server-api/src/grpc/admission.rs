@@ -46,17 +46,17 @@ impl<T> Call<T> {
     /// The same, once the quota of requests lets it pass.
     pub(super) async fn in_turn(rpc: &str, deadline: Option<Instant>, request: Request<T>) -> Result<Self, Status> {
         let call = Self::of(request)?;
-        let patience = match rpc {
+        let timeout = match rpc {
             // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
             "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
             // Other users' readers wait for it.
             "EndTransaction" => return Ok(call),
             // The locks of its messages would end meanwhile.
             "Settle" => return Ok(call),
-            "Publish" | "PublishToSubject" | "PublishBatch" => patience_of_publish(deadline),
-            _ => Some(patience_of_call(deadline)),
+            "Publish" | "PublishToSubject" | "PublishBatch" => timeout_of_publish(deadline),
+            _ => Some(timeout_of_call(deadline)),
         };
-        call.caller.wait_for_turn(Limit::Requests, 1, patience).await.map_err(status::refused)?;
+        call.caller.wait_for_turn(Limit::Requests, 1, timeout).await.map_err(status::refused)?;
         Ok(call)
     }
 
@@ -67,12 +67,12 @@ impl<T> Call<T> {
 }
 
 /// How long a quota may delay a call.
-pub(super) fn patience_of_call(deadline: Option<Instant>) -> Duration {
+pub(super) fn timeout_of_call(deadline: Option<Instant>) -> Duration {
     deadline.map_or(DELAY_MAX, |end| DELAY_MAX.min(end.saturating_duration_since(Instant::now()) / 2))
 }
 
 /// How long a quota may delay a publish. The rest of its time is for storing it, so that its client learns the outcome.
-pub(super) fn patience_of_publish(deadline: Option<Instant>) -> Option<Duration> {
+pub(super) fn timeout_of_publish(deadline: Option<Instant>) -> Option<Duration> {
     deadline.map(|end| end.saturating_duration_since(Instant::now()) / 4 * 3)
 }
 

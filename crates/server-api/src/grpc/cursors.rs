@@ -6,7 +6,7 @@ use liftbridge_proto::api;
 use liftbridge_types::group_of_cursor;
 use tonic::Status;
 
-use super::admission::{Call, admit, patience_of_call};
+use super::admission::{Call, admit, timeout_of_call};
 use super::serve::connection_id;
 use super::{ApiService, convert, status};
 
@@ -17,8 +17,8 @@ impl ApiService {
     ) -> Result<api::SetCursorResponse, Status> {
         // A consumer that is over its quota must still store its group's position.
         if group_of_cursor(&request.get_ref().cursor_id).is_none() {
-            let patience = patience_of_call(deadline(&request)?);
-            caller.wait_for_turn(Limit::Requests, 1, Some(patience)).await.map_err(status::refused)?;
+            let timeout = timeout_of_call(deadline(&request)?);
+            caller.wait_for_turn(Limit::Requests, 1, Some(timeout)).await.map_err(status::refused)?;
         }
         let connection_id = connection_id(&request);
         let set = convert::set_cursor(request.into_inner(), connection_id).map_err(|error| status::invalid(&error))?;

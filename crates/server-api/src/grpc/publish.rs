@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::admission::{Call, admit, patience_of_publish};
+use super::admission::{Call, admit, timeout_of_publish};
 use super::convert::{InvalidRequest, ReplyTo};
 use super::{ApiService, convert, status};
 
@@ -81,7 +81,7 @@ impl ApiService {
         if !reply_to.ack_inbox.is_empty() {
             caller.admit_inbox(&reply_to.ack_inbox).map_err(status::refused)?;
         }
-        let turn = caller.wait_for_turn(Limit::Produce, bytes as u64, patience_of_publish(deadline));
+        let turn = caller.wait_for_turn(Limit::Produce, bytes as u64, timeout_of_publish(deadline));
         let delay = tokio::select! {
             biased;
             delay = turn => delay.map_err(status::refused)?,

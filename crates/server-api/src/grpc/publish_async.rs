@@ -52,8 +52,8 @@ impl ApiService {
         let mut pass = caller.pass();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
         let replies = ReplyQueue::new();
-        let patience = request.metadata().get(ANSWER_WITHIN).and_then(|within| within.to_str().ok()?.parse().ok());
-        let broker = match patience {
+        let timeout = request.metadata().get(ANSWER_WITHIN).and_then(|within| within.to_str().ok()?.parse().ok());
+        let broker = match timeout {
             Some(millis) => self.broker.answering_within(Duration::from_millis(millis)),
             None => self.broker.clone(),
         };

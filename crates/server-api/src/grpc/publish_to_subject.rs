@@ -16,7 +16,7 @@ use super::{ApiService, convert, status};
 
 /// The broker waits this much longer for an outcome than the caller does. So if no stream is on the subject, the call
 /// ends at the caller's deadline and not with an error of the broker.
-const PATIENCE_SLACK: Duration = Duration::from_secs(1);
+const TIMEOUT_SLACK: Duration = Duration::from_secs(1);
 
 impl ApiService {
     pub(super) async fn on_publish_to_subject(
@@ -33,11 +33,11 @@ impl ApiService {
         let publish = admit(&caller, publish)?;
         let bytes = publish.request().message.payload_bytes();
         let delay = self.wait_to_publish(&caller, (publish.request(), bytes), &reply_to, deadline).await?;
-        let patience = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + PATIENCE_SLACK);
+        let timeout = deadline.filter(|_| waits).map(|deadline| deadline - Instant::now() + TIMEOUT_SLACK);
         let (reply, outcome) = SubjectReply::one();
         let acks = ack_inbox(&reply_to, Some(subject.clone()), policy)
             .and_then(|inbox| self.broker.publishing().acks_to(inbox));
-        let handing_over = self.broker.publishing().publish_to_subject(publish, reply.with_acks(acks), patience);
+        let handing_over = self.broker.publishing().publish_to_subject(publish, reply.with_acks(acks), timeout);
         let outcome = if waits {
             let heard = async {
                 handing_over.await;

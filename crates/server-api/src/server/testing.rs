@@ -14,7 +14,7 @@ use tonic::{Request, Status, Streaming};
 use super::*;
 
 /// Longer than any step of a test takes, and short enough to wait for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// Lets a server answer for a broker, behind an open gate.
@@ -82,9 +82,9 @@ impl Fixture {
     /// Stops everything gracefully, as the real process does.
     pub(crate) async fn stop(self) {
         self.server.begin_stop().await;
-        self.broker.shutdown(Shutdown::Graceful(PATIENCE)).await;
+        self.broker.shutdown(Shutdown::Graceful(TIMEOUT)).await;
         drop((self.client, self.channel));
-        self.server.stop(PATIENCE).await;
+        self.server.stop(TIMEOUT).await;
     }
 }
 
@@ -129,6 +129,6 @@ pub(crate) fn message(stream: &str, value: &str) -> PublishRequest {
 /// A request with a deadline.
 pub(crate) fn patient<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(TIMEOUT);
     request
 }

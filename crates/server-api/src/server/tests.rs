@@ -22,7 +22,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::testing::{Fixture, MESSAGE_BYTES_MAX, PATIENCE, message, patient, stream};
+use super::testing::{Fixture, MESSAGE_BYTES_MAX, TIMEOUT, message, patient, stream};
 use super::*;
 
 mod stopping;
@@ -379,7 +379,7 @@ async fn stopping_ends_every_stream_with_unavailable() {
     check(ended, Code::Unavailable, "server is shutting down");
     check(messages.message().await, Code::Unavailable, "server is shutting down");
     drop((answers, messages, health));
-    tokio::time::timeout(PATIENCE, stopping).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stopping).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use super::peer_listener::PeerListener;
 
 /// How long the start waits until messages from NATS reach their partitions. If NATS cannot be reached, the server
 /// starts without it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How messages from external NATS servers reach the partitions of this server.
 pub(super) enum NatsServers {
@@ -37,17 +37,17 @@ impl NatsServers {
             return Ok(unattached.map_or(Self::Nowhere, Self::ThroughOthers));
         };
         let attachment = Attachment::start(config, broker, peers.map(PeerListener::advertised), tunnels).await?;
-        if !attachment.settled(PATIENCE).await {
+        if !attachment.settled(TIMEOUT).await {
             let trouble = attachment.trouble().unwrap_or_default();
             warn!(trouble, "not attached to NATS yet: serving without, and trying again until it is there");
         }
         Ok(Self::Attached(attachment))
     }
 
-    /// Closes the connection after the messages queued so far were sent. Waits at most `patience` for that.
-    pub(super) async fn stop(self, patience: Duration) {
+    /// Closes the connection after the messages queued so far were sent. Waits at most `timeout` for that.
+    pub(super) async fn stop(self, timeout: Duration) {
         match self {
-            Self::Attached(attachment) => attachment.stop(patience).await,
+            Self::Attached(attachment) => attachment.stop(timeout).await,
             Self::ThroughOthers(unattached) => drop(unattached),
             Self::Nowhere => {}
         }

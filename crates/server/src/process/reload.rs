@@ -18,7 +18,7 @@ use crate::diagnostics::Process;
 use crate::systemd;
 
 /// How long a stop waits for the collector to take the last spans.
-const SPANS_PATIENCE: Duration = Duration::from_secs(2);
+const SPANS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings that a reload applies.
 pub(super) struct Live {
@@ -91,7 +91,7 @@ impl Live {
     /// Sends the last spans, well before the deadline of the stop.
     pub(super) async fn stop(self, deadline: Instant) {
         if let Some((_, exporter)) = self.tracing {
-            exporter.stop(SPANS_PATIENCE.min(deadline.saturating_duration_since(Instant::now()) / 2)).await;
+            exporter.stop(SPANS_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2)).await;
         }
     }
 }

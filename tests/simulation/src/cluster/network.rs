@@ -10,7 +10,7 @@ use liftbridge_dice::Dice;
 
 use super::words::Packet;
 
-/// The longest further delay of a packet about a transaction, in milliseconds. It outlasts the caller's patience.
+/// The longest further delay of a packet about a transaction, in milliseconds. It outlasts the caller's timeout.
 const LATE_MAX: u64 = 8000;
 
 /// What happens to the joins, votes and markers of transactions, besides the weather.

@@ -16,7 +16,7 @@ use liftbridge_replication::Body;
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::medium::Witness;
 use super::outbox::Outbox;
@@ -24,7 +24,7 @@ use super::parcel::number_of;
 use super::words::{Origin, Packet, PartitionKey, Said, Vouching, broker, server};
 
 /// How long a request to join waits. A real server that is down refuses the connection at once, so this is short.
-const JOIN_PATIENCE: Duration = Duration::from_secs(2);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server's connections. All are closed at first.
 pub(super) struct Connections {
@@ -164,7 +164,7 @@ impl Connections {
     }
 
     /// Sends the packet that `ask` makes of a new number, and waits for the packet that answers it.
-    async fn exchange(&self, to: u64, patience: Duration, ask: impl FnOnce(u64) -> Packet) -> Option<Packet> {
+    async fn exchange(&self, to: u64, timeout: Duration, ask: impl FnOnce(u64) -> Packet) -> Option<Packet> {
         let (caller, answer) = oneshot::channel();
         let number = {
             let mut state = self.state.lock();
@@ -175,7 +175,7 @@ impl Connections {
             number
         };
         self.outbox.say(Said::Packet { to, packet: ask(number) });
-        timeout(patience, answer).await.ok()?.ok()
+        tokio::time::timeout(timeout, answer).await.ok()?.ok()
     }
 }
 
@@ -222,7 +222,7 @@ impl Peers for Connections {
             Some(Packet::Joined(_, answer)) => Ok(answer),
             _ => Err(unanswered(to)),
         };
-        self.exchange(to, JOIN_PATIENCE, |number| Packet::Join(number, request)).map(answer).boxed()
+        self.exchange(to, JOIN_TIMEOUT, |number| Packet::Join(number, request)).map(answer).boxed()
     }
 
     fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
@@ -234,7 +234,7 @@ impl Peers for Connections {
             Some(Packet::Answer(_, answer)) => Option::ok_or(answer, not_sent(to)),
             _ => Err(unanswered(to)),
         };
-        self.exchange(to, call.patience(), |number| Packet::Call(number, call)).map(answer).boxed()
+        self.exchange(to, call.timeout(), |number| Packet::Call(number, call)).map(answer).boxed()
     }
 
     fn publish(&self, to: &BrokerId, request: Publish, reply: PublishReply) {

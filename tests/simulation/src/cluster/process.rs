@@ -38,7 +38,7 @@ pub(super) use client::Client;
 pub(super) use reading::Given;
 
 /// How long a clean stop may take.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A stopping server waits until its publishers have their answers, as the listeners do. It looks this often.
 const DRAINING: Duration = Duration::from_millis(100);
@@ -310,7 +310,7 @@ impl Parts {
             _ = stopped => {}
         }
         broker.leaderships().transfer_leaderships().await;
-        for _ in 0..STOP_PATIENCE.as_millis() / DRAINING.as_millis() {
+        for _ in 0..STOP_TIMEOUT.as_millis() / DRAINING.as_millis() {
             if let Ok(reason) = tokio::time::timeout(DRAINING, broker.expelled()).await {
                 return Err(reason);
             }
@@ -318,7 +318,7 @@ impl Parts {
                 break;
             }
         }
-        broker.shutdown(Shutdown::Graceful(STOP_PATIENCE)).await;
+        broker.shutdown(Shutdown::Graceful(STOP_TIMEOUT)).await;
         Ok("it has stopped".to_owned())
     }
 }

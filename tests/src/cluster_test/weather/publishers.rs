@@ -122,6 +122,6 @@ impl Airport {
 }
 
 /// The failure that readings were not acknowledged in time, with the answers that publishers got instead.
-pub(super) fn stall(ledger: &Ledger, patience: Duration) -> Failure {
-    Failure(format!("readings were not acknowledged within {patience:?}: {:?}", ledger.told().failed))
+pub(super) fn stall(ledger: &Ledger, timeout: Duration) -> Failure {
+    Failure(format!("readings were not acknowledged within {timeout:?}: {:?}", ledger.told().failed))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_client::{Ack, Client, PublishError};
 
-use super::once::PATIENCE;
+use super::once::TIMEOUT;
 use super::{Load, RETRY_EVERY, SetUp, every};
 use crate::cluster_test::message_id::MessageId;
 
@@ -26,10 +26,10 @@ pub(super) async fn run(load: Load, publisher: u16, set_up: SetUp) {
     load.close(publisher, client).await;
 }
 
-/// Repeats a message until it is acknowledged, or the publisher's patience is over.
+/// Repeats a message until it is acknowledged, or the publisher's timeout is over.
 async fn until_acked(load: &Load, client: &Client, id: MessageId) -> Result<Ack, PublishError> {
     let message = load.message(id).id(id.to_string()).by_key();
-    let until = load.ledger.now() + PATIENCE;
+    let until = load.ledger.now() + TIMEOUT;
     let mut trying = every(RETRY_EVERY);
     // A refusal is only about one try. An earlier one may have stored the message.
     let mut doubt = None;

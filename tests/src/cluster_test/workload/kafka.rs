@@ -9,7 +9,7 @@ use liftbridge_dice::Dice;
 use liftbridge_types::Codec;
 use tokio::time::Instant;
 
-use super::once::PATIENCE;
+use super::once::TIMEOUT;
 use super::{KAFKA_PUBLISHER, Load, Once, RETRY_EVERY, every};
 use crate::cluster_test::kafka::{KafkaPartition, Setback};
 use crate::cluster_test::ledger::Place;
@@ -131,9 +131,9 @@ impl Publisher {
             trying.tick().await;
             match request.clone()(&mut self.client).await {
                 Ok(answer) => return Some(answer),
-                Err(setback) if began.elapsed() > PATIENCE => {
+                Err(setback) if began.elapsed() > TIMEOUT => {
                     let whose = format!("the producer of partition {}", self.partition);
-                    self.load.ledger.kafka_misled(format!("{whose} still gets {setback} after {PATIENCE:?}"));
+                    self.load.ledger.kafka_misled(format!("{whose} still gets {setback} after {TIMEOUT:?}"));
                     return None;
                 }
                 Err(setback) => self.note(&setback),

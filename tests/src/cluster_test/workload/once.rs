@@ -10,7 +10,7 @@ use super::{ACK_MAX, Load, atomic, by_id, in_batches, kafka, pipelined, single};
 
 /// For how long a patient publisher repeats a message. A run fails if a partition takes no message for this long. It is
 /// shorter than the duplicate window of the stream.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of the first of these publishers.
 const FIRST: u16 = 500;
 
@@ -83,13 +83,9 @@ impl Once {
             Self::Pipelined => publishers.spawn(pipelined::run(load, number, patient)),
             Self::Unbatched => publishers.spawn(pipelined::run(load, number, |it| patient(it).without_batches())),
             Self::Hasty => publishers.spawn(pipelined::run(load, number, std::convert::identity)),
-            Self::InBatches => publishers.spawn(in_batches::run(
-                load,
-                number,
-                std::convert::identity,
-                Compression::default(),
-                PATIENCE,
-            )),
+            Self::InBatches => {
+                publishers.spawn(in_batches::run(load, number, std::convert::identity, Compression::default(), TIMEOUT))
+            }
             Self::Single => publishers.spawn(single::run(load, number, patient)),
             // The ack timeout limits each try of an atomic batch. A short one causes more repetitions.
             Self::Atomic => publishers.spawn(atomic::run(load, number, |it| patient(it).ack_timeout(ACK_MAX))),
@@ -102,7 +98,7 @@ impl Once {
 
 /// Gives a client the time to outlast every fault.
 fn patient(builder: ClientBuilder) -> ClientBuilder {
-    builder.ack_timeout(PATIENCE).request_timeout(PATIENCE)
+    builder.ack_timeout(TIMEOUT).request_timeout(TIMEOUT)
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ async fn a_wrong_expectation_in_a_unary_publish_has_its_code() {
     controlled(&mut fixture, "unary").await;
     let send = |request: wire::PublishRequest| {
         let mut request = Request::new(request);
-        request.set_timeout(liftbridge_tests::server::PATIENCE);
+        request.set_timeout(liftbridge_tests::server::TIMEOUT);
         request
     };
     let refusal = fixture.client.publish(send(expecting("unary", 9))).await;

@@ -4,7 +4,7 @@ use liftbridge_tests::api::{
     Pipeline, assert_refused, create, message, open, publish, publish_values, read_committed, stream, subscribe,
     values, wire,
 };
-use liftbridge_tests::server::PATIENCE;
+use liftbridge_tests::server::TIMEOUT;
 use tonic::Code::{FailedPrecondition, NotFound};
 
 use super::Fixture;
@@ -114,7 +114,7 @@ async fn a_partition_that_pauses_itself_loses_nothing_that_is_published_to_it_or
         assert_eq!(paused(&mut fixture, "napping").await, [0]);
         match published {
             "two" => drop(publish_values(&mut fixture.client, "napping", 0, &[published]).await),
-            _ => drop(fixture.client.publish_to_subject(message("napping", published, PATIENCE)).await.unwrap()),
+            _ => drop(fixture.client.publish_to_subject(message("napping", published, TIMEOUT)).await.unwrap()),
         }
         assert_eq!(paused(&mut fixture, "napping").await, NONE);
     }

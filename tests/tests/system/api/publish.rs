@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_tests::api::{assert_refused, create, open, publish, read_committed, stream, subscribe, values, wire};
-use liftbridge_tests::server::PATIENCE;
+use liftbridge_tests::server::TIMEOUT;
 use tonic::Code::{InvalidArgument, NotFound};
 use tonic::{Code, Request};
 
@@ -13,7 +13,7 @@ use super::Fixture;
 /// A request whose caller waits for the ack.
 fn waiting(request: wire::PublishRequest) -> Request<wire::PublishRequest> {
     let mut request = Request::new(request);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(TIMEOUT);
     request
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_tests::api::{create, message, read_committed, stream, values, wire};
-use liftbridge_tests::server::{PATIENCE, next_check};
+use liftbridge_tests::server::{TIMEOUT, next_check};
 use tonic::Code;
 
 use super::Fixture;
@@ -33,10 +33,10 @@ async fn every_matching_partition_gets_the_message() {
     on_subject(&mut fixture, "token", "weather.*", "", 1).await;
     on_subject(&mut fixture, "rest", "weather.>", "", 1).await;
     on_subject(&mut fixture, "other", "weather.jfk", "", 1).await;
-    let publish = message("weather.ewr", "cold", PATIENCE);
+    let publish = message("weather.ewr", "cold", TIMEOUT);
     let ack = fixture.client.publish_to_subject(publish).await.unwrap().into_inner().ack.expect("an ack");
     assert_eq!((ack.msg_subject.as_str(), ack.offset), ("weather.ewr", 0));
-    let publish = message("weather.ewr.1", "partition 1", PATIENCE);
+    let publish = message("weather.ewr.1", "partition 1", TIMEOUT);
     fixture.client.publish_to_subject(publish).await.unwrap();
     let partitions = [("literal", 0), ("literal", 1), ("token", 0), ("rest", 0), ("other", 0)];
     // Only the first ack is waited for; the other partitions answer a reader once theirs is committed.
@@ -56,7 +56,7 @@ async fn one_stream_of_a_load_balance_group_gets_each_message() {
     on_subject(&mut fixture, "a", "shared", "workers", 1).await;
     on_subject(&mut fixture, "b", "shared", "workers", 1).await;
     for number in 0..20 {
-        let publish = message("shared", &number.to_string(), PATIENCE);
+        let publish = message("shared", &number.to_string(), TIMEOUT);
         fixture.client.publish_to_subject(publish).await.unwrap();
     }
     let counts = counts(&mut fixture, &[("a", 0), ("b", 0)]).await;
@@ -67,7 +67,7 @@ async fn one_stream_of_a_load_balance_group_gets_each_message() {
 async fn keys_and_headers_arrive_and_the_ack_names_its_message() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "full", 1).await;
-    let mut publish = message("full", "value", PATIENCE);
+    let mut publish = message("full", "value", TIMEOUT);
     let request = publish.get_mut();
     request.key = Bytes::from_static(b"key");
     request.headers = [("name".to_owned(), Bytes::from_static(b"header"))].into();
@@ -85,11 +85,11 @@ async fn keys_and_headers_arrive_and_the_ack_names_its_message() {
 async fn only_a_publisher_that_wants_no_ack_gets_an_empty_answer() {
     let mut fixture = Fixture::start().await;
     create(&mut fixture.client, "quiet", 1).await;
-    let mut publish = message("quiet", "x", PATIENCE);
+    let mut publish = message("quiet", "x", TIMEOUT);
     publish.get_mut().ack_policy = wire::AckPolicy::None.into();
     let response = fixture.client.publish_to_subject(publish).await.unwrap().into_inner();
     assert_eq!(response, wire::PublishToSubjectResponse::default());
-    let no_deadline = message("quiet", "x", PATIENCE).into_inner();
+    let no_deadline = message("quiet", "x", TIMEOUT).into_inner();
     let response = fixture.client.publish_to_subject(no_deadline).await.unwrap().into_inner();
     assert_eq!(response.ack.expect("an ack").offset, 1);
 }
@@ -113,7 +113,7 @@ async fn a_publish_that_no_partition_takes_ends_at_its_deadline() {
 async fn a_subject_to_publish_on_is_literal_and_legal() {
     let mut fixture = Fixture::start().await;
     for subject in ["", "a b", "a..b", "a.*", "a.>"] {
-        let refusal = fixture.client.publish_to_subject(message(subject, "x", PATIENCE)).await.expect_err(subject);
+        let refusal = fixture.client.publish_to_subject(message(subject, "x", TIMEOUT)).await.expect_err(subject);
         assert_eq!(refusal.code(), Code::InvalidArgument, "{subject}: {refusal}");
     }
 }

@@ -223,7 +223,7 @@ async fn below_the_oldest_kept_message_one_begins_at_it() {
     };
     fixture.client.create_stream(request).await.unwrap();
     publish_values(&mut fixture.client, "kept", 0, &TEN).await;
-    // Each look is a round trip, and the cleaner runs many times within the patience of any of them.
+    // Each look is a round trip, and the cleaner runs many times within the timeout of any of them.
     let mut oldest = 0;
     let retained = async {
         while oldest < 5 {

@@ -6,7 +6,7 @@ use std::path::Path;
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::wire::publish_async_error::Code as Refusal;
 use liftbridge_tests::api::{Pipeline, connect, create, publish, read_committed};
-use liftbridge_tests::server::{Options, PATIENCE, Server};
+use liftbridge_tests::server::{Options, Server, TIMEOUT};
 use tempfile::TempDir;
 use tonic::{Code, Request};
 
@@ -41,7 +41,7 @@ async fn a_full_disk_refuses_publishes_and_nothing_else() {
     assert_ne!(refusal.code(), Refusal::BadRequest, "it is not the publisher's fault: {refusal:?}");
     assert!(refusal.message.contains("disk is full"), "{refusal:?}");
     let mut unary = Request::new(publish("filling", 0, &value));
-    unary.set_timeout(PATIENCE);
+    unary.set_timeout(TIMEOUT);
     let status = client.publish(unary).await.expect_err("there is no space");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert!(status.message().contains("disk is full"), "{status}");

@@ -20,7 +20,7 @@ const ROUNDS: usize = 2;
 /// Acks waited for before each kill and after the last.
 const ACKS: usize = 100;
 /// After this a message counts as lost: there is no leader, or it came to a leader that died. It is not sent again.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Publishes texts that no other client publishes, until told to stop. Returns the acknowledged ones by offset.
 async fn fire(
@@ -37,7 +37,7 @@ async fn fire(
         }
         let text = format!("{name}/{number}");
         let asking = nats.request_with_headers(STREAM, header("Liftbridge-Ack", "all"), text.clone().into());
-        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_PATIENCE, asking).await else { continue };
+        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_TIMEOUT, asking).await else { continue };
         let Ok(answer) = serde_json::from_slice::<Value>(&answer.payload) else { continue };
         if let Some(offset) = answer["offset"].as_u64() {
             let earlier = acked.insert(usize::try_from(offset).unwrap(), text);

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::output::{printable, table};
 
 /// A server that hangs must not delay the commands that operators use to find it.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const LAGGING_MAX: usize = 10;
 
 #[derive(Debug, Default, Serialize)]
@@ -44,7 +44,7 @@ impl Uploads {
     /// Leaves out the servers that do not answer, or do not know the call.
     pub(in crate::commands) async fn ask(client: &Client, status: &ClusterStatus) -> Self {
         let ask = async |member: &Member| {
-            let answer = tokio::time::timeout(PATIENCE, client.server(member).archive_status(false)).await;
+            let answer = tokio::time::timeout(TIMEOUT, client.server(member).archive_status(false)).await;
             Some((member.id.clone(), answer.ok()?.ok()?))
         };
         Self::of(join_all(running(status).map(ask)).await.into_iter().flatten())

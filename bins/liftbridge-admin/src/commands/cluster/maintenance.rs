@@ -13,7 +13,7 @@ use crate::output::{Output, table};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// `--wait` gives up if no leadership has moved for this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MaintenanceCommand {
@@ -80,7 +80,7 @@ async fn look(client: &Client, id: Option<&String>) -> Result<Vec<Row>, Failure>
 }
 
 async fn wait(client: &Client, id: &String) -> Result<Vec<Row>, Failure> {
-    let (mut fewest, mut deadline) = (u32::MAX, Instant::now() + PATIENCE);
+    let (mut fewest, mut deadline) = (u32::MAX, Instant::now() + TIMEOUT);
     loop {
         let rows = look(client, Some(id)).await?;
         let left = rows.iter().map(|row| row.hands_over).sum();
@@ -89,7 +89,7 @@ async fn wait(client: &Client, id: &String) -> Result<Vec<Row>, Failure> {
             return Ok(rows);
         }
         if left < fewest {
-            (fewest, deadline) = (left, Instant::now() + PATIENCE);
+            (fewest, deadline) = (left, Instant::now() + TIMEOUT);
         } else if Instant::now() > deadline {
             return Err(Failure::NotHandedOver { server: id.clone(), partitions: left });
         }

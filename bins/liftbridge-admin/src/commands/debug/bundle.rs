@@ -20,7 +20,7 @@ use crate::output::Output;
 use crate::values;
 
 /// How long each question may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between the two metrics pages of a server. Their difference gives rates.
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of all files, before compression.
@@ -98,7 +98,7 @@ async fn of_cluster(client: &Client) -> Vec<Part> {
 /// What a command prints as JSON. A command that reports trouble fails after it has printed its result.
 async fn of_command(name: &str, command: impl AsyncFnOnce(&mut Output) -> Result<(), Failure>) -> Part {
     let mut output = Output::in_memory();
-    let outcome = timeout(3 * PATIENCE, command(&mut output)).await;
+    let outcome = timeout(3 * TIMEOUT, command(&mut output)).await;
     let content = match (output.into_bytes(), outcome) {
         (bytes, Ok(Err(failure))) if bytes.is_empty() => Err(failure.to_string()),
         (bytes, Err(_)) if bytes.is_empty() => Err("no answer in time".to_owned()),
@@ -129,7 +129,7 @@ async fn of_server(client: &Client, member: &Member, log_time: Option<Duration>)
 }
 
 async fn in_time<T>(call: impl Future<Output = Result<T, CallError>>) -> Result<T, String> {
-    timeout(PATIENCE, call).await.map_err(|_| "no answer in time".to_owned())?.map_err(|error| error.to_string())
+    timeout(TIMEOUT, call).await.map_err(|_| "no answer in time".to_owned())?.map_err(|error| error.to_string())
 }
 
 fn write(file: File, mut parts: Vec<Part>) -> io::Result<Manifest> {

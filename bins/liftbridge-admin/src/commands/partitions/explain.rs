@@ -13,8 +13,8 @@ use crate::storage_view::StorageView;
 use crate::values;
 
 /// How long the leader may take to tell how long it keeps message ids.
-const IDS_PATIENCE: Duration = Duration::from_secs(1);
-const TIERS_PATIENCE: Duration = Duration::from_secs(2);
+const IDS_TIMEOUT: Duration = Duration::from_secs(1);
+const TIERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArguments {
@@ -103,7 +103,7 @@ pub(in crate::commands) async fn explain_one(
     let mut view = ExplanationView::of(explained);
     // Only a leader that has just answered is asked, and its second answer may be missing.
     if view.log_end.is_some() && view.waits_for.is_empty() {
-        let asked = tokio::time::timeout(IDS_PATIENCE, client.describe_producers(stream, partition));
+        let asked = tokio::time::timeout(IDS_TIMEOUT, client.describe_producers(stream, partition));
         let known = asked.await.ok().and_then(Result::ok).filter(|known| known.kept_window < known.duplicate_window);
         view.short_window = known.as_ref().map(ids_text);
     }
@@ -111,7 +111,7 @@ pub(in crate::commands) async fn explain_one(
         view.held_by = oldest_open_in(client, stream, partition).await.map(TransactionView::of);
     }
     // Older servers do not know this call.
-    let tiers = tokio::time::timeout(TIERS_PATIENCE, client.archive().explain(stream, partition)).await;
+    let tiers = tokio::time::timeout(TIERS_TIMEOUT, client.archive().explain(stream, partition)).await;
     let tiers = tiers.ok().and_then(Result::ok).unwrap_or_default();
     view.tiers = tiers.into_iter().map(|line| TierView { topic: line.topic, text: line.text }).collect();
     output.result(&view, || view.text())

@@ -15,9 +15,9 @@ use crate::progress;
 use crate::stop_signal::stop_signal;
 
 /// How much longer than the transaction's time-out the command waits for the outcome of its commit.
-const OUTCOME_PATIENCE: Duration = Duration::from_secs(15);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it tries to delete its name. Otherwise the name expires.
-const DELETION_PATIENCE: Duration = Duration::from_secs(2);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, Serialize)]
 struct CommittedView {
@@ -49,7 +49,7 @@ pub(super) async fn run(
                 Err(error) if !error.is_aborted() => return Err(error.into()),
                 committed => committed.map(|_| view).map_err(Failure::from),
             },
-            () = sleep(arguments.transaction_timeout + OUTCOME_PATIENCE) => return Err(Failure::CommitUnknown { name }),
+            () = sleep(arguments.transaction_timeout + OUTCOME_TIMEOUT) => return Err(Failure::CommitUnknown { name }),
             Ok(()) = stop_signal() => return Err(Failure::CommitUnknown { name }),
         },
         Err(failure) => {
@@ -59,7 +59,7 @@ pub(super) async fn run(
         }
     };
     let seconds = started.elapsed().as_secs_f64();
-    let _ = timeout(DELETION_PATIENCE, client.delete_transactional_name(&name)).await;
+    let _ = timeout(DELETION_TIMEOUT, client.delete_transactional_name(&name)).await;
     let view = CommittedView { seconds, ..stored.inspect_err(explain)? };
     output.result(&view, || format!("committed {} messages, {} bytes in {seconds:.3} s", view.published, view.bytes))
 }

@@ -16,7 +16,7 @@ const SHOWN_CHARACTERS_MAX: usize = 60;
 /// The most letters that a replay names because their original is gone.
 const NAMED_MAX: usize = 100;
 /// How long a replay waits for members to make room, and how often it looks.
-const ROOM_PATIENCE: Duration = Duration::from_secs(30);
+const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
@@ -171,7 +171,7 @@ pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: 
                 view.gone.extend(part.gone.iter().take(NAMED_MAX - view.gone.len()).map(OriginalView::of));
                 (view.gone_count, waited) = (view.gone_count + part.gone.len(), Duration::ZERO);
             }
-            Err(QueueError::Call(error)) if error.code == Code::ResourceExhausted && waited < ROOM_PATIENCE => {
+            Err(QueueError::Call(error)) if error.code == Code::ResourceExhausted && waited < ROOM_TIMEOUT => {
                 if waited.is_zero() {
                     note!("waiting for members to make room: {}", error.message);
                 }

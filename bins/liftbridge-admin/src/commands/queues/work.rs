@@ -19,7 +19,7 @@ use crate::values;
 /// So much of the end of standard error is the reason of a failure. Servers keep no more.
 const REASON_BYTES_MAX: usize = 1024;
 /// How long the end of standard error may take after the command has ended. A process that it has started may hold it.
-const STDERR_PATIENCE: Duration = Duration::from_secs(1);
+const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 /// A longer key is not put into the environment, which has a limit.
 const KEY_BYTES_MAX: usize = 32 * 1024;
 /// The codes of a shell that cannot find or run a command.
@@ -178,7 +178,7 @@ fn feed_and_wait(mut child: Child, value: bytes::Bytes) -> io::Result<(ExitStatu
     // A command need not read its input.
     std::thread::Builder::new().spawn(move || stdin.map(|mut stdin| stdin.write_all(&value)))?;
     std::thread::Builder::new().spawn(move || stderr.map(|stderr| sender.send(pass_on(stderr))))?;
-    Ok((child.wait()?, ends.recv_timeout(STDERR_PATIENCE).unwrap_or_default()))
+    Ok((child.wait()?, ends.recv_timeout(STDERR_TIMEOUT).unwrap_or_default()))
 }
 
 /// Copies the command's standard error to ours, and returns its end.

@@ -26,7 +26,7 @@ const TABLES: [&str; 4] = [CURSORS.name, KAFKA_GROUPS, QUEUES.name, SCHEMAS.name
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
 /// How long a restore looks for the coordinator of Kafka's groups.
-const COORDINATOR_PATIENCE: Duration = Duration::from_secs(30);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The newest value of each key.
 type Table = BTreeMap<Bytes, Bytes>;
@@ -163,7 +163,7 @@ async fn store_for_kafka(broker: &Broker, offsets: Vec<KafkaOffsetChange>) -> Re
                 changes: some.to_vec(),
                 owner: None,
             };
-            match broker.kafka().change_offsets(&changes, COORDINATOR_PATIENCE).await {
+            match broker.kafka().change_offsets(&changes, COORDINATOR_TIMEOUT).await {
                 // Such a coordinator finds the records when it reads its log again.
                 Err(KafkaGroupsError::OldCoordinator) => {
                     let (home, now) =

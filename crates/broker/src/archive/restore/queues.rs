@@ -18,7 +18,7 @@ use crate::broker::QueueCalls;
 use crate::queues::targets_of;
 
 /// How long a restore waits for the leaders of `__queues`, which may be new.
-const STORE_PATIENCE: Duration = Duration::from_secs(30);
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The restored streams by their old names, each with its new id.
@@ -69,7 +69,7 @@ impl QueueCalls<'_> {
             let own = states.remove(&old.id).into_iter().flatten();
             let own = try_join_all(own.filter_map(|state| moved(plan, state, old, &queue, streams))).await?;
             notes.extend(missing_letters(old, &own, streams));
-            let end = Instant::now() + STORE_PATIENCE;
+            let end = Instant::now() + STORE_TIMEOUT;
             while let Err(error) = self.restore_states(queue.id, &own).await {
                 if Instant::now() >= end {
                     return Err(error);

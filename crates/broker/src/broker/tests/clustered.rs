@@ -152,7 +152,7 @@ impl Peers for Wire {
     fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
         let (inbox, peer) = (self.to(to), to.to_string());
         Box::pin(async move {
-            let answer = tokio::time::timeout(call.patience(), inbox?.answer(call)).await;
+            let answer = tokio::time::timeout(call.timeout(), inbox?.answer(call)).await;
             let answer = answer.map_err(|_| PeerError::Unknown { peer: peer.clone(), reason: "late".to_owned() })?;
             answer.ok_or(PeerError::NotSent { peer, reason: "gone".to_owned() })
         })

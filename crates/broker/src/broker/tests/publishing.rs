@@ -54,7 +54,7 @@ async fn a_message_on_a_subject_reaches_every_partition_that_listens_there() {
 }
 
 #[tokio::test]
-async fn a_subject_without_listeners_is_not_answered_until_patience_ends() {
+async fn a_subject_without_listeners_is_not_answered_until_timeout_ends() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     let refused = async |subject| publish_to_subject(&broker, subject, "x").await.unwrap_err();
@@ -75,7 +75,7 @@ async fn a_subject_without_listeners_is_not_answered_until_patience_ends() {
     tokio::join!(waits, stop(broker.clone()));
     assert!(
         matches!(outcome.await, Ok(Err(SubjectRefusal { error: PublishError::ShuttingDown, .. }))),
-        "stopping ends the patience"
+        "stopping ends the timeout"
     );
 }
 

@@ -25,7 +25,7 @@ async fn with_stuck_metadata(volume: &GatedVolume) -> Broker {
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn a_graceful_stop_ends_with_its_patience_even_if_the_metadata_is_stuck() {
+async fn a_graceful_stop_ends_with_its_timeout_even_if_the_metadata_is_stuck() {
     let volume = GatedVolume::default();
     let broker = with_stuck_metadata(&volume).await;
     let how = Shutdown::Graceful(Duration::from_millis(50));

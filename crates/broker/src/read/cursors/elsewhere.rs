@@ -12,13 +12,13 @@ use liftbridge_types::{BrokerId, PartitionId, StreamId, group_of_cursor};
 use tokio::time::Instant;
 
 use crate::broker::CursorCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::peers::PeerError;
 use crate::peers::calls::ForKeeper;
 use crate::streams::CURSORS;
 
 /// How long to wait for the leader's answer, unless the client gives less time. The leader itself gives up earlier.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Which server the client sent its request to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl CursorCalls<'_> {
             return self.set_cursor_here(set, Asked::Keeper).await;
         };
         let known = self.stream_of(&set.name);
-        let call = ForKeeper { request: set, known, patience: self.time_for_keeper() };
+        let call = ForKeeper { request: set, known, timeout: self.time_for_keeper() };
         let answered = self.node.member.peers.ask(&keeper, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
@@ -60,7 +60,7 @@ impl CursorCalls<'_> {
             return self.fetch_cursor_here(fetch, Asked::Keeper).await;
         };
         let known = self.stream_of(&fetch.name);
-        let call = ForKeeper { request: fetch, known, patience: self.time_for_keeper() };
+        let call = ForKeeper { request: fetch, known, timeout: self.time_for_keeper() };
         let answered = self.node.member.peers.ask(&keeper, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
@@ -122,7 +122,7 @@ impl CursorCalls<'_> {
     }
 
     fn time_for_keeper(self) -> Duration {
-        self.broker.end_of(PATIENCE).saturating_duration_since(Instant::now())
+        self.broker.end_of(TIMEOUT).saturating_duration_since(Instant::now())
     }
 
     /// Waits until this server knows a stream that another server knows. Before that, it would take a position in
@@ -130,7 +130,7 @@ impl CursorCalls<'_> {
     async fn hear_of_known(self, known: Option<StreamId>) -> Result<(), CursorError> {
         // The id of a stream is the index of its creation.
         let named = LogIndex::new(known.map_or(0, StreamId::get));
-        self.node.member.agreement.catch_up_to(named, CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(named, CATCHING_UP_TIMEOUT).await;
         let agreed = self.node.member.agreement.carried_out();
         if agreed < named { Err(CursorError::Behind { named, agreed }) } else { Ok(()) }
     }

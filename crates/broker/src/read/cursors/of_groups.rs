@@ -21,7 +21,7 @@ use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, cursor_of_group, 
 
 use super::Decided;
 use crate::broker::CursorCalls;
-use crate::cluster::CATCHING_UP_PATIENCE;
+use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::peers::calls::{AskExtent, StoredPosition};
 use crate::streams::{CURSORS, LocalStream};
 
@@ -59,7 +59,7 @@ impl CursorCalls<'_> {
         // The id of a stream is the index of its creation, and an epoch is the index of a change. Other servers may
         // have applied them earlier.
         let named = stream.map(StreamId::get).max(member.as_ref().map(|member| member.epoch.get()));
-        self.node.member.agreement.catch_up_to(LogIndex::new(named.unwrap_or(0)), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(named.unwrap_or(0)), CATCHING_UP_TIMEOUT).await;
         let group = group_of_cursor(&name.cursor).filter(|_| *position != -1)?;
         self.node.replicas.hear_of_stream(&name.stream).await;
         match self.node.replicas.streams.get(&name.stream).zip(PartitionId::from_wire(name.partition)) {
@@ -142,7 +142,7 @@ impl CursorCalls<'_> {
 
     /// The same, on the server that keeps the position.
     pub(crate) async fn correct_position_here(self, correction: PositionCorrection) -> StoredPosition {
-        self.node.member.agreement.catch_up_to(LogIndex::new(correction.stream.get()), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(correction.stream.get()), CATCHING_UP_TIMEOUT).await;
         let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
         let beginning =
             |cursors: &mut Cursors| Decided::about(&name, cursors.begin_reading(&name, &correction), cursors);

@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{Partition, StartPosition, SubscribeError};
 use liftbridge_types::{Offset, PartitionId};
 
-use super::CATCHING_UP_PATIENCE;
+use super::CATCHING_UP_TIMEOUT;
 use crate::broker::GroupCalls;
 use crate::peers::calls::StoredPosition;
 use crate::requests::GroupReader;
@@ -25,7 +25,7 @@ impl GroupCalls<'_> {
         (stream, partition): (&LocalStream, PartitionId),
     ) -> Result<(), SubscribeError> {
         // The epoch of a group is the index of the change that made it.
-        self.node.member.agreement.catch_up_to(LogIndex::new(reader.epoch.get()), CATCHING_UP_PATIENCE).await;
+        self.node.member.agreement.catch_up_to(LogIndex::new(reader.epoch.get()), CATCHING_UP_TIMEOUT).await;
         let is_assigned = reader.is_assigned(&self.node.member.metadata.state(), stream.name.as_str(), partition);
         is_assigned.then_some(()).ok_or(SubscribeError::NotAssigned)
     }

@@ -33,10 +33,10 @@ impl UnreadSince {
     fn look(&mut self, now: Duration, unread: BTreeMap<Unread, Duration>) -> Vec<UnreadPartitions> {
         self.0.retain(|known, _| unread.contains_key(known));
         let mut overdue: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
-        for (unread, patience) in unread {
+        for (unread, timeout) in unread {
             let since = self.0.entry(unread.clone()).or_insert(now);
-            if now.saturating_sub(*since) >= patience {
-                *since = now + patience * TIMEOUTS_TO_BEGIN;
+            if now.saturating_sub(*since) >= timeout {
+                *since = now + timeout * TIMEOUTS_TO_BEGIN;
                 let (group, partition) = unread;
                 overdue.entry(group).or_default().push(partition);
             }
@@ -48,10 +48,10 @@ impl UnreadSince {
 /// Reports partitions that this broker leads and that are not read to their coordinators, until the node is
 /// dropped.
 pub(crate) async fn tell_of_the_unread(node: Weak<Node>) {
-    let Some(timeout) = node.upgrade().map(|node| node.group_timeouts.consumer) else { return };
+    let Some(session_timeout) = node.upgrade().map(|node| node.group_timeouts.consumer) else { return };
     let mut since = UnreadSince::default();
     loop {
-        tokio::time::sleep(timeout / LOOKS_PER_TIMEOUT).await;
+        tokio::time::sleep(session_timeout / LOOKS_PER_TIMEOUT).await;
         let Some(node) = node.upgrade().filter(|node| node.member.lifecycle.is_running()) else { return };
         for unread in since.look(node.replicas.clock.elapsed(), unread_here(&node)) {
             tell(&node, unread).await;
@@ -73,8 +73,8 @@ fn unread_here(node: &Node) -> BTreeMap<Unread, Duration> {
                 let leading = partition.leading_replica().filter(|replica| !replica.is_pausing());
                 // A member that has read all of a read-only partition has ended its subscription as it should.
                 if leading.is_some() && !partition.is_readonly() && !node.group_readers.is_read(key, &group.id) {
-                    let patience = member.timeout.unwrap_or(node.group_timeouts.consumer);
-                    unread.insert((group.id.clone(), key), patience);
+                    let timeout = member.timeout.unwrap_or(node.group_timeouts.consumer);
+                    unread.insert((group.id.clone(), key), timeout);
                 }
             }
         }

@@ -11,7 +11,7 @@ use crate::consumer::Consumer;
 use crate::consumer::readers::{AT_ONCE, PartitionKey, Reader};
 use crate::cursors::InTransaction;
 use crate::error::{ConsumerError, CursorError, PartitionName, TransactionError};
-use crate::retry::Patience;
+use crate::retry::RetryFor;
 
 /// What is known of the messages that were delivered since the last commit.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Consumer {
         let transaction = InTransaction { stamp: transaction, first_offset: reader.first_uncommitted };
         let (next, stream_id) = (reader.processed.unwrap_or_default(), reader.stream_id);
         client
-            .commit_group_position(member, place, next, stream_id, Some(transaction), Patience::Full)
+            .commit_group_position(member, place, next, stream_id, Some(transaction), RetryFor::Full)
             .await
             .map_err(refused)
     }

@@ -7,7 +7,7 @@ use liftbridge_types::{Offset, Timestamp};
 use super::*;
 
 /// Long enough that a busy machine does not make a lane give up.
-const PATIENT: Duration = Duration::from_mins(1);
+const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The values that a broker stored from batches, in order.
 fn batched(broker: &MockBroker) -> Vec<String> {
@@ -43,7 +43,7 @@ async fn publish_all(
 #[tokio::test]
 async fn messages_share_a_batch_and_each_gets_its_own_ack() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     let mut outcomes = publish_all(&producer, ["a", "b"].map(Outgoing::new)).await;
     let ack = outcomes.remove(1).unwrap().unwrap();
     assert_eq!((ack.stream.as_str(), ack.partition_subject.as_str()), ("foo", "foo"));
@@ -57,7 +57,7 @@ async fn messages_share_a_batch_and_each_gets_its_own_ack() {
 #[tokio::test]
 async fn a_received_message_is_published_again_in_a_batch_without_the_headers_of_the_server() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     publish_all(&producer, [Outgoing::new("again").header("subject", "bar")]).await.remove(0).unwrap();
     assert_eq!(batched(&broker), ["first", "again"]);
 }
@@ -65,7 +65,7 @@ async fn a_received_message_is_published_again_in_a_batch_without_the_headers_of
 #[tokio::test]
 async fn a_refused_batch_goes_again_as_single_messages_and_only_the_bad_one_fails() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     broker.script().batches.ends.push_back(not_stored(Status::invalid_argument("message 1"), NOT_STORED_REFUSED));
     broker.script().acks.extend([ScriptedAck::Ack, ScriptedAck::Refuse(AsyncCode::BadRequest, "too large")]);
     let outcomes = publish_all(&producer, ["a", "b", "c"].map(Outgoing::new)).await;
@@ -79,7 +79,7 @@ async fn a_refused_batch_goes_again_as_single_messages_and_only_the_bad_one_fail
 async fn messages_that_a_former_leader_did_not_store_go_to_the_next_one_in_order() {
     let former = broker_with_foo(1).await;
     let next = former.start_another().await;
-    let (_, producer) = with_lane(&former, PATIENT).await;
+    let (_, producer) = with_lane(&former, LONG_TIMEOUT).await;
     former.has_stream_led_by("foo", 1, &next);
     let moved = Status::failed_precondition("Server not partition leader");
     former.script().batches.ends.push_back(not_stored(moved, NOT_STORED_YET));
@@ -91,7 +91,7 @@ async fn messages_that_a_former_leader_did_not_store_go_to_the_next_one_in_order
 #[tokio::test]
 async fn of_a_batch_that_may_be_stored_only_messages_that_ask_for_it_are_sent_again() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     broker.script().batches.ends.push_back(Some(Status::unavailable("going away")));
     broker.script().acks.extend([ScriptedAck::Ack, ScriptedAck::Refuse(AsyncCode::Readonly, "readonly")]);
     let messages = [Outgoing::new("a"), Outgoing::new("b").at_least_once(), Outgoing::new("c").at_least_once()];
@@ -110,7 +110,7 @@ async fn a_message_that_does_not_suit_the_batch_follows_it_and_takes_the_later_o
     ];
     for other in others {
         let broker = broker_with_foo(1).await;
-        let (_, producer) = with_lane(&broker, PATIENT).await;
+        let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
         let outcomes = publish_all(&producer, [Outgoing::new("before"), other, Outgoing::new("after")]).await;
         assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
         assert_eq!(batched(&broker), ["first", "before"]);
@@ -134,14 +134,14 @@ async fn no_batch_overtakes_a_single_message() {
 #[tokio::test]
 async fn a_batch_without_an_answer_times_out_and_is_not_sent_again() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     broker.script().batches.is_silent = true;
     let ack = producer.publish("foo", Outgoing::new("a").at_least_once()).await.unwrap();
     while batched(&broker).len() < 2 {
         tokio::task::yield_now().await;
     }
     tokio::time::pause();
-    assert_eq!(ack.await, Err(PublishError::AckTimeout { after: PATIENT }));
+    assert_eq!(ack.await, Err(PublishError::AckTimeout { after: LONG_TIMEOUT }));
     producer.flush().await;
     assert_eq!(broker.script().publish_streams, 0);
 }
@@ -149,7 +149,7 @@ async fn a_batch_without_an_answer_times_out_and_is_not_sent_again() {
 #[tokio::test]
 async fn a_message_keeps_its_deadline_when_it_leaves_its_lane() {
     let broker = broker_with_foo(1).await;
-    let client = broker.builder().ack_timeout(PATIENT).connect().await.unwrap();
+    let client = broker.builder().ack_timeout(LONG_TIMEOUT).connect().await.unwrap();
     client.fetch_metadata(&["foo"]).await.unwrap();
     broker.script().batches.ignores_next_call = true;
     broker.script().is_frozen = true;
@@ -157,7 +157,7 @@ async fn a_message_keeps_its_deadline_when_it_leaves_its_lane() {
     let began = tokio::time::Instant::now();
     let outcome = client.producer().publish("foo", Outgoing::new("a")).await.unwrap().await;
     assert!(matches!(outcome, Err(PublishError::NotSent { .. })), "{outcome:?}");
-    assert_eq!(began.elapsed().as_secs(), PATIENT.as_secs());
+    assert_eq!(began.elapsed().as_secs(), LONG_TIMEOUT.as_secs());
 }
 
 #[tokio::test]
@@ -175,7 +175,7 @@ async fn a_server_without_batches_is_asked_for_them_once() {
 #[tokio::test]
 async fn batches_get_another_try_after_a_while() {
     let broker = broker_with_foo(1).await;
-    let (_, producer) = with_lane(&broker, PATIENT).await;
+    let (_, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     producer.publish("foo", Outgoing::new("single").ack(AckPolicy::All)).await.unwrap().await.unwrap();
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(6)).await;
@@ -185,13 +185,13 @@ async fn batches_get_another_try_after_a_while() {
             producer.publish("foo", Outgoing::new("next")).await.unwrap().await.unwrap();
         }
     };
-    tokio::time::timeout(PATIENT, again).await.unwrap();
+    tokio::time::timeout(LONG_TIMEOUT, again).await.unwrap();
 }
 
 #[tokio::test]
 async fn closing_waits_for_batches_and_for_the_messages_that_leave_them() {
     let broker = broker_with_foo(1).await;
-    let (client, producer) = with_lane(&broker, PATIENT).await;
+    let (client, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     drop(producer.publish("foo", Outgoing::new("a")).await.unwrap());
     drop(producer.publish("foo", Outgoing::new("b").ack(AckPolicy::None)).await.unwrap());
     client.close().await;
@@ -203,7 +203,7 @@ async fn closing_waits_for_batches_and_for_the_messages_that_leave_them() {
 #[tokio::test]
 async fn dropping_the_client_loses_no_message_of_a_lane() {
     let broker = broker_with_foo(1).await;
-    let (client, producer) = with_lane(&broker, PATIENT).await;
+    let (client, producer) = with_lane(&broker, LONG_TIMEOUT).await;
     let in_batch = producer.publish("foo", Outgoing::new("a")).await.unwrap();
     let single = producer.publish("foo", Outgoing::new("b").ack(AckPolicy::All)).await.unwrap();
     drop((client, producer));

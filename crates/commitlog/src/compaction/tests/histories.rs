@@ -125,10 +125,10 @@ impl World {
             self.compaction = self.log().begin_compaction(Timestamp::MAX, committed);
             return;
         };
-        let mut patience = u32::from(amount);
+        let mut timeout = u32::from(amount);
         let is_going_on = compaction.run(|_| {
-            patience = patience.saturating_sub(1);
-            if patience == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            timeout = timeout.saturating_sub(1);
+            if timeout == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         if is_going_on.is_ok()
             && (amount.is_multiple_of(8) || self.log().take_compacted(&mut compaction).unwrap_or(false))

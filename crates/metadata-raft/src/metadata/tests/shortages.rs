@@ -87,14 +87,14 @@ fn fill_disk(volume: &FaultyVolume, opened: &Opened) -> (Vec<String>, mpsc::Rece
         volume.limit_free_bytes(Some(0));
         let stream = format!("s{number:02}");
         let outcome = opened.begin(create(&stream, 1, Exactly(1)));
-        let patience = std::time::Duration::from_millis(20);
+        let timeout = std::time::Duration::from_millis(20);
         loop {
-            if let Ok(answer) = outcome.recv_timeout(patience) {
+            if let Ok(answer) = outcome.recv_timeout(timeout) {
                 answer.unwrap();
                 break;
             }
             // A proposal after a waiting one is refused. One that came together with it waits, too.
-            let probe = opened.begin(delete("nothing")).recv_timeout(patience);
+            let probe = opened.begin(delete("nothing")).recv_timeout(timeout);
             if matches!(probe, Ok(Err(ProposeError::Unavailable(_)))) {
                 return (created, outcome);
             }

@@ -3,7 +3,7 @@
 use liftbridge_commitlog::{CommitLog, LogOptions};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER};
 
-use super::unclean_elections::{PATIENCE, elect_uncleanly};
+use super::unclean_elections::{TIMEOUT, elect_uncleanly};
 use super::*;
 use crate::testing::request;
 
@@ -54,7 +54,7 @@ async fn check_only_second_is_stored_again(replicas: &Replicas, leader: usize) {
     // The ids are read from the files again.
     replicas.partition(leader).pause().await;
     replicas.partition(leader).resume().await;
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     for (offset, id) in [(0, "first"), (3, "lost"), (2, "last")] {
         assert_eq!(publish_with_id(replicas, leader, id).await, offset, "{id}");
     }
@@ -66,7 +66,7 @@ async fn after_an_unclean_election() {
     replicas.cut_off(1, true).await;
     replicas.restart(0, true, lose_second).await;
     elect_uncleanly(&mut replicas).await;
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     check_only_second_is_stored_again(&replicas, 0).await;
 }
 
@@ -89,7 +89,7 @@ async fn on_the_leader_that_has_set_it_aside_and_on_a_follower_that_has_lost_it_
             if let Some(asked) = replicas.asked_in_sync(0) {
                 replicas.agree(|agreed| agreed.in_sync = asked.into_iter().map(broker).collect(), &[0, 1]).await;
             }
-            replicas.advance(PATIENCE).await;
+            replicas.advance(TIMEOUT).await;
         }
         check_same(&replicas, 2, 3).await;
         replicas.elect(last_leader, &[last_leader], &[0, 1]).await;

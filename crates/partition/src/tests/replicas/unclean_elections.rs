@@ -11,7 +11,7 @@ use crate::testing::request;
 
 const DIRECTORY: &str = "streams/orders/0";
 /// Longer than a leader waits for other replicas after an unclean election.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends the first message of one producer to replica 0. Returns its offset.
 async fn publish_stamped(replicas: &Replicas) -> Result<u64, PublishError> {
@@ -58,7 +58,7 @@ pub(super) async fn elect_uncleanly(replicas: &mut Replicas) {
 #[tokio::test]
 async fn a_message_that_was_given_up_is_stored_when_it_is_sent_again() {
     let replicas = elected_without_its_end(&FaultyVolume::new(1)).await;
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     assert_eq!(publish_stamped(&replicas).await, Ok(2));
 }
 
@@ -71,12 +71,12 @@ async fn lost_offsets_that_only_the_metadata_knows_are_not_given_out_again() {
     replicas.cut_off(1, true).await;
     replicas.agree(|agreed| agreed.given_up_end = Offset::new(8), &[]).await;
     elect_uncleanly(&mut replicas).await;
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     assert_eq!(replicas.ends(0), (8, 8));
     replicas.agree(|_| {}, &[1]).await;
     replicas.cut_off(1, false).await;
     assert_eq!(publish_stamped(&replicas).await, Ok(8));
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     check_same(&replicas, 2, 9).await;
 }
 
@@ -98,7 +98,7 @@ async fn a_message_that_was_given_up_never_passes_for_stored_after_a_failure_of_
         let mut replicas = elected_without_its_end(&disk).await;
         let failing = disk.operation_count() + after;
         disk.fail_operation(after, ErrorKind::Other);
-        replicas.advance(PATIENCE).await;
+        replicas.advance(TIMEOUT).await;
         if disk.operation_count() <= failing {
             break;
         }
@@ -109,7 +109,7 @@ async fn a_message_that_was_given_up_never_passes_for_stored_after_a_failure_of_
         }
         replicas.restart(0, false, |_| {}).await;
         elect_uncleanly(&mut replicas).await;
-        replicas.advance(PATIENCE).await;
+        replicas.advance(TIMEOUT).await;
         let offset = publish_stamped(&replicas).await.unwrap();
         assert_eq!(offset, 2, "operation {after}");
     }
@@ -121,11 +121,11 @@ async fn a_leader_without_room_gives_up_its_lost_end_when_there_is_room_again() 
     let disk = FaultyVolume::new(1);
     let replicas = elected_without_its_end(&disk).await;
     disk.limit_free_bytes(Some(0));
-    replicas.advance(PATIENCE).await;
+    replicas.advance(TIMEOUT).await;
     assert!(matches!(publish_stamped(&replicas).await, Err(PublishError::Offline { .. })));
     disk.limit_free_bytes(None);
     for _ in 0..3 {
-        replicas.advance(PATIENCE).await;
+        replicas.advance(TIMEOUT).await;
     }
     assert_eq!(publish_stamped(&replicas).await, Ok(2));
 }
@@ -148,13 +148,13 @@ async fn offsets_after_election(mut replicas: Replicas, harm: impl FnOnce(&dyn S
     replicas.agree(|_| {}, &[0, 1]).await;
     replicas.cut_off(1, false).await;
     for _ in 0..3 {
-        replicas.advance(PATIENCE).await;
+        replicas.advance(TIMEOUT).await;
     }
     assert_eq!(replicas.partition(1).status().state, RunState::Open);
     assert_eq!(replicas.ends(1), (10, 10), "the follower has caught up");
     replicas.elect(1, &[1], &[0, 1]).await;
     for _ in 0..3 {
-        replicas.advance(PATIENCE).await;
+        replicas.advance(TIMEOUT).await;
     }
     check_same(&replicas, 2, 10).await;
     let headers = replicas.committed_bytes(0).into_iter().map(|bytes| *Batch::parse(&bytes).unwrap().header());

@@ -10,7 +10,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::grpc::status;
-use crate::server::testing::{Fixture, PATIENCE};
+use crate::server::testing::{Fixture, TIMEOUT};
 
 fn message(ack_policy: AckPolicy) -> PublishRequest {
     PublishRequest { stream: "foo".into(), ack_policy: ack_policy.into(), ..PublishRequest::default() }
@@ -23,7 +23,7 @@ async fn flood_without_answers() {
     for _ in 0..5 {
         let messages = stream::iter((0..MESSAGES).map(|_| message(AckPolicy::None)));
         let mut answers = fixture.client.publish_async(messages).await.unwrap().into_inner();
-        let end = tokio::time::timeout(PATIENCE, answers.message()).await.expect("the call goes on by itself");
+        let end = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("the call goes on by itself");
         assert_eq!(end.unwrap(), None);
     }
     fixture.stop().await;

@@ -102,7 +102,7 @@ async fn check_stop(server: Server, to: To, mut client: impl AsyncWrite + Unpin,
     }
     tokio::time::pause();
     let begun = Instant::now();
-    server.stop(PATIENCE).await;
+    server.stop(TIMEOUT).await;
     let took = begun.elapsed();
     // Timers have a resolution of a millisecond.
     assert!(

@@ -12,7 +12,7 @@ use super::{Federation, STREAM};
 const RECOVERY_MAX: Duration = Duration::from_mins(6);
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// The operator gives the links this long to do their own work.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long all has to stay as it is. Open transactions end within this time.
 const QUIET: Duration = Duration::from_secs(12);
 
@@ -40,7 +40,7 @@ impl Federation {
                 return Err(amiss);
             }
             quiet_since = self.now;
-            if self.now > helped_at + PATIENCE {
+            if self.now > helped_at + TIMEOUT {
                 helped_at = self.now;
                 self.help();
             }

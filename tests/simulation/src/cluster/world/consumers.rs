@@ -26,10 +26,10 @@ const PACE_PERCENT: u64 = 25;
 const FETCH_INTERVAL: Duration = Duration::from_millis(250);
 const FETCH_RETRY: Duration = Duration::from_millis(40);
 /// How long to wait for the answer to a request to join, and for that of the coordinator.
-const PATIENCE: Duration = Duration::from_secs(6);
-const FETCH_PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_secs(6);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(700);
 /// The time without an answer after which a coordinator is reported.
-const COORDINATOR_PATIENCE: Duration = Duration::from_secs(2);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a consumer is frozen or away at most, in timeouts.
 const STILL_MAX: u32 = 4;
 
@@ -60,8 +60,8 @@ impl World {
     /// Makes a consumer freeze, die or leave its group.
     pub(super) fn disturb_consumer(&mut self) -> Step {
         let at = self.dice.index(self.consumers.len());
-        let timeout = u64::try_from(GROUP_TIMEOUTS.consumer.as_millis()).expect("it is short");
-        let still = Duration::from_millis(self.dice.below(timeout * u64::from(STILL_MAX)));
+        let session_timeout = u64::try_from(GROUP_TIMEOUTS.consumer.as_millis()).expect("it is short");
+        let still = Duration::from_millis(self.dice.below(session_timeout * u64::from(STILL_MAX)));
         let what = self.dice.below(4);
         let consumer = &mut self.consumers[at];
         let joined_at = if let Membership::In(since) = consumer.membership { Some(since) } else { None };
@@ -105,7 +105,7 @@ impl World {
         let streams = state.streams().iter().map(|stream| stream.name.to_string()).filter(|name| !is_reserved(name));
         let (group, replaces) = (consumer.group.clone(), self.dice.percent(50));
         let join = JoinGroup { group, consumer: consumer.id.clone(), streams: streams.collect(), replaces };
-        consumer.call = Some(self.call_about_group(number, PATIENCE, |client| async move {
+        consumer.call = Some(self.call_about_group(number, TIMEOUT, |client| async move {
             GroupAnswer::Joined(
                 client.broker.groups().join_group(client.admit(join)).await.ok().map(|group| group.epoch),
             )
@@ -123,14 +123,14 @@ impl World {
             return Ok(());
         };
         let (group, id, number) = (consumer.group.clone(), consumer.id.clone(), server(&coordinator));
-        if self.now > consumer.heard_at + COORDINATOR_PATIENCE && self.dice.percent(10) {
+        if self.now > consumer.heard_at + COORDINATOR_TIMEOUT && self.dice.percent(10) {
             let report = ReportCoordinator { group, consumer: id, coordinator, epoch };
             return self.serve_anywhere(|client| async move {
                 drop(client.broker.groups().report_coordinator(client.admit(report)).await);
             });
         }
         let fetch = FetchAssignments { group, consumer: id, epoch, joined_at: Some(since) };
-        consumer.call = Some(self.call_about_group(number, FETCH_PATIENCE, |client| async move {
+        consumer.call = Some(self.call_about_group(number, FETCH_TIMEOUT, |client| async move {
             GroupAnswer::Assigned(client.broker.groups().fetch_assignments(client.admit(fetch)).await)
         })?);
         Ok(())
@@ -139,7 +139,7 @@ impl World {
     fn call_about_group<F: Future<Output = GroupAnswer> + Send + 'static>(
         &mut self,
         number: u64,
-        patience: Duration,
+        timeout: Duration,
         call: impl FnOnce(Client) -> F,
     ) -> Result<GroupCall, String> {
         let (caller, answer) = oneshot::channel();
@@ -147,7 +147,7 @@ impl World {
             let answering = call(client);
             async { drop(caller.send(answering.await)) }
         })?;
-        Ok(GroupCall { answer, give_up_at: self.now + patience })
+        Ok(GroupCall { answer, give_up_at: self.now + timeout })
     }
 
     fn on_group_answer(&mut self, consumer: &mut Consumer, answer: GroupAnswer) -> Result<(), String> {

@@ -15,7 +15,7 @@ use crate::cluster::words::{Said, is_reserved};
 const MEMBERS: usize = 3;
 const INTERVAL: Duration = Duration::from_millis(150);
 /// How long a member waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a group may take to share its partitions when all faults are over.
 const SETTLING_MAX: Duration = Duration::from_secs(30);
 /// The epoch with which a member leaves.
@@ -76,7 +76,7 @@ impl World {
         self.requests += 1;
         let member = &mut self.members.all[index];
         member.awaited = Some(Awaited { request: self.requests, sent_at: self.now });
-        member.still_until = self.now + PATIENCE;
+        member.still_until = self.now + TIMEOUT;
         let heartbeat = member.heartbeat();
         self.send_heartbeat(self.requests, heartbeat)
     }

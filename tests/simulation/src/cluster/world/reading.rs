@@ -18,7 +18,7 @@ use crate::cluster::words::{CURSORS, PartitionKey, PositionTold, Read, ReadWay, 
 use crate::read_back::Seen;
 
 /// How long to wait for an answer, and the most messages that a consumer gets at once.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 const MESSAGES_MAX: usize = 6;
 /// How often processed messages are committed at once. One consumer of each group commits rarely. So after it has
 /// fallen silent, others have already committed a part of what it commits later.
@@ -210,7 +210,7 @@ impl World {
             };
             client.say(Said::Told { request, told: told.unwrap_or_else(PositionTold::Refused) });
         })?;
-        Ok(Some(Asked { request, give_up_at: self.now + PATIENCE, next }))
+        Ok(Some(Asked { request, give_up_at: self.now + TIMEOUT, next }))
     }
 
     fn note_sent(&mut self, question: &Question) {

@@ -21,7 +21,7 @@ use crate::cluster::words::{COMPACTED_OUTPUT, OUTPUT, PartitionKey, Said, Target
 /// The longest time-out of a transaction.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// How long a process waits for an answer. Servers wait longer, so a request can be under way twice.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The longest pauses of a process: after a failure, between two transactions, and when it is frozen or dead.
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(300);
 const PAUSE_MAX: Duration = Duration::from_millis(1200);
@@ -186,7 +186,7 @@ impl World {
         if dialect == Dialect::Native && matches!(act, Act::Write(..)) && self.dice.percent(20) {
             transactor.on_answer(&Acted::Stored);
         } else {
-            (transactor.awaited, transactor.still_until) = (Some(request), self.now + PATIENCE);
+            (transactor.awaited, transactor.still_until) = (Some(request), self.now + TIMEOUT);
         }
         self.serve(number, |client| async move {
             client.say(Said::Acted { request, acted: client.act(dialect, producer, act).await });

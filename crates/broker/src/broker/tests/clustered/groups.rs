@@ -77,7 +77,7 @@ async fn every_server_sets_and_finds_every_cursor() {
         for inbox in inboxes.values() {
             let name = CursorName { cursor: "c".to_owned(), stream: "orders".to_owned(), partition };
             let request = FetchCursor { name, reader: None, connection_id: None };
-            let call = crate::calls::ForKeeper { request, known: None, patience: Duration::ZERO };
+            let call = crate::calls::ForKeeper { request, known: None, timeout: Duration::ZERO };
             let Some(Answer::FetchCursor(answer)) = inbox.answer(call.into()).await else { panic!("no answer") };
             match answer {
                 Ok(found) => keepers += i32::from(found.position == 2),

@@ -6,7 +6,7 @@ use super::*;
 use crate::admin::{Obstacle, TroubledPage};
 
 /// Longer than a start or an election takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn internal() -> Authorized<()> {
     Authorized::internal(())
@@ -68,7 +68,7 @@ async fn a_broker_that_is_started_alone_says_what_it_knows_and_takes_nothing_in_
     cluster.network.gone.lock().remove(&led_by);
     let (broker, start) = Broker::begin(cluster.config(at, &cluster.volumes[at], Vec::new(), false)).await.unwrap();
     let finishing = tokio::spawn(start.finish());
-    tokio::time::timeout(PATIENCE, broker.kept_waiting()).await.expect("it notices that no other server comes");
+    tokio::time::timeout(TIMEOUT, broker.kept_waiting()).await.expect("it notices that no other server comes");
 
     let why = NoMajority { missing: others.iter().map(|at| id(*at)).collect() };
     assert_eq!(broker.ready(), Err(format!("not registered with the cluster yet: {why}")));
@@ -84,8 +84,8 @@ async fn a_broker_that_is_started_alone_says_what_it_knows_and_takes_nothing_in_
     cluster.network.gone.lock().clear();
     let start_other = |at: usize| cluster.try_start(at, &cluster.volumes[at]);
     let started = async { tokio::try_join!(start_other(others[0]), start_other(others[1])) };
-    let (second, third) = tokio::time::timeout(PATIENCE, started).await.expect("a majority is enough").unwrap();
-    tokio::time::timeout(PATIENCE, finishing).await.expect("it is one of them").unwrap().unwrap();
+    let (second, third) = tokio::time::timeout(TIMEOUT, started).await.expect("a majority is enough").unwrap();
+    tokio::time::timeout(TIMEOUT, finishing).await.expect("it is one of them").unwrap().unwrap();
     assert_eq!(broker.ready(), Ok(()));
     cluster.brokers.extend([broker.clone(), second, third]);
     cluster.until("clients are told of all again", |broker| listed(broker).len() == 3).await;
@@ -108,7 +108,7 @@ async fn a_broker_that_is_left_alone_says_who_is_missing_before_its_caller_gives
     why.missing.iter().for_each(|id| cluster.network.cut_off(id));
     let mut standing = cluster.brokers[0].node.member.standing.clone();
     let has_none = |standing: &Standing| standing.controller.is_none();
-    tokio::time::timeout(PATIENCE, standing.wait_for(has_none)).await.expect("it loses the controller").unwrap();
+    tokio::time::timeout(TIMEOUT, standing.wait_for(has_none)).await.expect("it loses the controller").unwrap();
     assert_decides_nothing(&cluster.brokers[0], &why).await;
     cluster.stop().await;
 }

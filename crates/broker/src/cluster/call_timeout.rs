@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 /// How long a caller waits for an answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
+pub(crate) enum CallTimeout {
     /// The caller set no deadline.
-    Unsaid,
+    Unset,
     /// Until this moment, however many requests it makes.
     Until(Instant),
     /// This long for each request.
@@ -16,4 +16,4 @@ pub(crate) enum Patience {
 }
 
 /// How long a request waits for this server to learn of a change of the metadata that its sender knows already.
-pub(crate) const CATCHING_UP_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const CATCHING_UP_TIMEOUT: Duration = Duration::from_millis(500);

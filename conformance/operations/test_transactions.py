@@ -31,21 +31,21 @@ class Log:
 
     def __init__(self, leader):
         self.committed = []
-        self.keeper, self.aborter = Transactional(leader, "keeper"), Transactional(leader, "aborter")
+        self.committer, self.aborter = Transactional(leader, "committer"), Transactional(leader, "aborter")
         for number in range(8):
             key = str(number % 2)
             self.committed += [f"plain-{number}", f"committed-{number}"]
             self.aborter.write(f"aborted{FILLER}", key)
             publish(leader, value=f"plain-{number}{FILLER}".encode(), key=key.encode())
-            self.keeper.write(f"committed-{number}{FILLER}", key)
+            self.committer.write(f"committed-{number}{FILLER}", key)
             self.aborter.write(f"aborted{FILLER}", key)
-            self.keeper.end(commit=True)
+            self.committer.end(commit=True)
             self.aborter.end(commit=False)
-        self.keeper.write("open", "0")
+        self.committer.write("open", "0")
         self.aborter.write("aborted", "1")
 
     def end_open_ones(self):
-        self.keeper.end(commit=True)
+        self.committer.end(commit=True)
         self.aborter.end(commit=False)
         self.committed.append("open")
 

@@ -11,7 +11,7 @@ use liftbridge_types::{BrokerId, PartitionId};
 
 use crate::cluster::CallTimeout;
 use crate::node::Node;
-use liftbridge_keeper::SharedTables;
+use liftbridge_coordinator::SharedTables;
 
 /// A running broker. Cheap to clone; every clone is the same broker.
 #[derive(Clone, Debug)]

@@ -98,7 +98,7 @@ impl PeerInbox for Inbox {
                 }
                 Call::Fetch(it) => Answer::Fetch(broker.reading().fetch_here(None, it.fetch).await),
                 Call::Unread(unread) => {
-                    node.coordinator.hear_of_unread(unread);
+                    node.member_sessions.hear_of_unread(unread);
                     Answer::Unread(())
                 }
                 Call::Standing(it) => Answer::Standing(node.access_standing(it.version_min).await),

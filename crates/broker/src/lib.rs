@@ -11,7 +11,7 @@
 //! | `peers`, `audience`, `link_service` | the ports to other servers, to subscribers that are not streams, and to links |
 //! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
-//! | `keepers`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
+//! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
@@ -43,6 +43,7 @@ mod changes;
 mod cluster;
 mod cluster_config;
 mod config;
+mod coordinators;
 mod directories;
 mod errors;
 mod follow;
@@ -51,7 +52,6 @@ mod histories;
 mod inbox;
 mod inflows;
 mod kafka;
-mod keepers;
 mod link_service;
 mod links;
 mod node;
@@ -103,6 +103,7 @@ pub use errors::{
 pub use follow::TransferPace;
 pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
+pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
     ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InTransaction, InvalidCursorName,
     PartitionExtent, PositionCorrection, SetCursor,
@@ -116,7 +117,6 @@ pub use liftbridge_groups::members::{
     ReportCoordinator, UnreadPartitions,
 };
 pub use liftbridge_groups::view::MemberView;
-pub use liftbridge_keeper::{Holdings, KeeperError, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Identity, Owner};
-use liftbridge_keeper::WARNING_PREFIX;
+use liftbridge_coordinator::WARNING_PREFIX;
 use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, Stream};
 use liftbridge_partition::Publish;
 use liftbridge_schemas::Change;

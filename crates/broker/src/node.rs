@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use liftbridge_coordinator::SharedTables;
 use liftbridge_groups::cursors::PartitionExtent;
 use liftbridge_groups::members::{MEMBERS, Memberships};
-use liftbridge_keeper::SharedTables;
 use liftbridge_partition::RunState;
 use liftbridge_pool::ComputePool;
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, offsets_in_gaps};
@@ -22,9 +22,9 @@ use crate::access_follower::AccessNews;
 use crate::audience::Audience;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
-use crate::group_state::{Coordinator, GroupReaders};
+use crate::coordinators::Coordinators;
+use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
-use crate::keepers::Keepers;
 use crate::link_service::LinkService;
 use crate::peers::calls::AskCommitted;
 use crate::queue_state::LedQueues;
@@ -55,10 +55,10 @@ pub(crate) struct Node {
     pub(crate) runtime: Handle,
     /// Subscribers outside this cluster's streams, such as those of a NATS network; unset if there are none.
     pub(crate) audience: OnceLock<Arc<dyn Audience>>,
-    pub(crate) keepers: Keepers,
+    pub(crate) coordinators: Coordinators,
     pub(crate) group_timeouts: GroupTimeouts,
     /// The state of the consumer groups that this broker coordinates.
-    pub(crate) coordinator: Coordinator,
+    pub(crate) member_sessions: MemberSessions,
     /// The memory of the members of all consumer groups. Lock it after the metadata.
     pub(crate) memberships: Mutex<Memberships>,
     /// Which members of consumer groups read the partitions led here.

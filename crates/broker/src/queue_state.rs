@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use liftbridge_keeper::WARNING_PREFIX;
+use liftbridge_coordinator::WARNING_PREFIX;
 use parking_lot::Mutex;
 
 pub(crate) use led_queue::{Led, LedQueue, Work, isolation_of};

@@ -123,11 +123,11 @@ impl Client {
     ) -> Result<wire::ListGroupPositionsResponse, CursorError> {
         let place = (CURSORS, request.cursors_partition);
         let call = |mut admin: AdminClient, request| async move { admin.list_group_positions(request).await };
-        self.ask_keeper(place, request, call).await
+        self.ask_coordinator(place, request, call).await
     }
 
     /// Asks the leader of a partition of a stream that belongs to the servers.
-    pub(crate) async fn ask_keeper<
+    pub(crate) async fn ask_coordinator<
         Q: Clone + Send + Sync,
         A: Send,
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>> + Send,

@@ -38,7 +38,7 @@ impl Client {
         let mut groups: Vec<KafkaGroupInfo> = Vec::new();
         for partition in 0..self.kafka_groups_partitions().await? {
             let mut after = String::new();
-            while let page = self.ask_coordinator(partition, after, None).await?
+            while let page = self.list_at_coordinator(partition, after, None).await?
                 && let Some(last) = page.last()
             {
                 after = last.id.clone();
@@ -57,7 +57,7 @@ impl Client {
         let Some(partition) = crc32fast::hash(id.as_bytes()).checked_rem(self.kafka_groups_partitions().await?) else {
             return Ok(None);
         };
-        Ok(self.ask_coordinator(partition, String::new(), Some(id.to_owned())).await?.pop())
+        Ok(self.list_at_coordinator(partition, String::new(), Some(id.to_owned())).await?.pop())
     }
 
     /// Moves a group of Kafka's clients that has no members. In each partition it goes on at the offset, and `None`
@@ -87,7 +87,7 @@ impl Client {
         Ok(count.min(liftbridge_types::internal_streams::GROUPS_OF_KAFKA.partitions))
     }
 
-    async fn ask_coordinator(
+    async fn list_at_coordinator(
         &self,
         groups_partition: u32,
         after: String,
@@ -95,7 +95,7 @@ impl Client {
     ) -> Result<Vec<KafkaGroupInfo>, CursorError> {
         let request = wire::ListKafkaGroupsRequest { groups_partition, after, group };
         let call = |mut admin: AdminClient, request| async move { admin.list_kafka_groups(request).await };
-        let listed = self.ask_keeper((KAFKA_GROUPS, groups_partition), request, call).await?;
+        let listed = self.ask_coordinator((KAFKA_GROUPS, groups_partition), request, call).await?;
         Ok(listed.groups.into_iter().map(group_info).collect())
     }
 }

@@ -1,5 +1,5 @@
-//! Positions that a link or a restore has stored. Their records say so, and the next commit ends that. So each keeper
-//! can tell a copy from a client's own work, also after a restart.
+//! Positions that a link or a restore has stored. Their records say so, and the next commit ends that. So each
+//! coordinator can tell a copy from a client's own work, also after a restart.
 
 use bytes::Bytes;
 use liftbridge_types::Header;

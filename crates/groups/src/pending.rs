@@ -2,7 +2,7 @@
 //! record, and the marker of its transaction replaces one by the other. So no reader of a table needs to know of
 //! transactions, and an open one holds back neither the other groups, nor compaction, nor a backup.
 
-use liftbridge_keeper::Machine;
+use liftbridge_coordinator::Machine;
 use liftbridge_partition::{Marker, Outcome, Producer, Serial};
 
 /// A transaction that the partition of a position has joined.

@@ -1,17 +1,17 @@
 //! Reaches the groups of a request. The broker keeps them, in the partitions of `__kafka_groups` that it leads.
 
-use liftbridge_broker::KeeperError;
+use liftbridge_broker::CoordinatorError;
 use liftbridge_groups::Transaction;
 use liftbridge_groups::kafka::{Deferred, Group, Groups};
 use liftbridge_kafka_codec::ErrorCode;
 
 use crate::context::Context;
 
-fn code(error: KeeperError) -> ErrorCode {
+fn code(error: CoordinatorError) -> ErrorCode {
     match error {
-        KeeperError::NotLeader | KeeperError::Write(_) => ErrorCode::NOT_COORDINATOR,
-        KeeperError::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        KeeperError::Late | KeeperError::Unreadable(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        CoordinatorError::NotLeader | CoordinatorError::Write(_) => ErrorCode::NOT_COORDINATOR,
+        CoordinatorError::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+        CoordinatorError::Late | CoordinatorError::Unreadable(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     }
 }
 
@@ -65,7 +65,7 @@ impl Context {
     }
 
     /// Members look for the next coordinator as soon as the listener stops.
-    async fn until_stop<T>(&self, request: impl Future<Output = Result<T, KeeperError>>) -> Result<T, ErrorCode> {
-        self.stopping.run_until_cancelled(request).await.unwrap_or(Err(KeeperError::NotLeader)).map_err(code)
+    async fn until_stop<T>(&self, request: impl Future<Output = Result<T, CoordinatorError>>) -> Result<T, ErrorCode> {
+        self.stopping.run_until_cancelled(request).await.unwrap_or(Err(CoordinatorError::NotLeader)).map_err(code)
     }
 }

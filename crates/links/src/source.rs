@@ -132,7 +132,7 @@ impl Links {
         let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
         let question = LinkQuestion { positions, mirrors: Vec::new() }.encode_to_vec().into();
         let mut all = self.here().queue_positions(streams).await?;
-        for answer in self.here().ask(&self.here().keepers_of_positions()?, question).await {
+        for answer in self.here().ask(&self.here().coordinators_of_positions()?, question).await {
             let answer = answer.and_then(|bytes| LinkAnswer::decode(bytes).ok()).filter(|it| !it.is_partial);
             let answer =
                 answer.ok_or_else(|| LinkError::unavailable("a server that keeps positions does not answer"))?;

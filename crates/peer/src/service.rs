@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, stream};
 use liftbridge_broker::calls::{
-    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForKeeper, ForLeader, Prepare, Propose,
+    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForCoordinator, ForLeader, Prepare, Propose,
     WriteMarkers,
 };
 use liftbridge_broker::{FetchCursor, Heartbeat, KafkaOffsetChanges, PositionCorrection, SetCursor, UnreadPartitions};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::calls::{Answer, AskCommitted, AskExtent, Call, ForKeeper, PeerCall, Propose};
+use liftbridge_broker::calls::{Answer, AskCommitted, AskExtent, Call, ForCoordinator, PeerCall, Propose};
 use liftbridge_broker::{
     Command, CursorError, FoundCursor, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerError,
     PeerInbox, Peers, ProposeAnswer, Publish, PublishError, PublishReply, Rejection, StoredPosition,
@@ -106,7 +106,7 @@ impl PeerInbox for Notebook {
             Call::CorrectPosition(correction) => Answer::CorrectPosition(StoredPosition::Next(correction.goes_on_at)),
             Call::SetCursor(_) => Answer::SetCursor(Err(CursorError::NoStream)),
             // Every cursor is at the number of its partition, in the known stream.
-            Call::FetchCursor(ForKeeper { request, known, .. }) => {
+            Call::FetchCursor(ForCoordinator { request, known, .. }) => {
                 Answer::FetchCursor(Ok(FoundCursor { position: request.name.partition.into(), stream: known }))
             }
             // Each partition has as many messages as its stream's id says.

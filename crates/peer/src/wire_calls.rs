@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_broker::calls::{
-    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForKeeper, ForLeader, PeerCall, Propose,
+    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForCoordinator, ForLeader, PeerCall, Propose,
 };
 use liftbridge_broker::{
     AccessStanding, Command, FetchCursor, FetchError, Heartbeat, HeartbeatAnswer, KafkaGroupsError, KafkaOffsetChanges,
@@ -26,8 +26,8 @@ macro_rules! rpcs {
             Heartbeat heartbeat: Heartbeat;
             Extent log_end: AskExtent;
             CorrectPosition correct_position: PositionCorrection;
-            SetCursor set_cursor: ForKeeper<SetCursor>;
-            FetchCursor fetch_cursor: ForKeeper<FetchCursor>;
+            SetCursor set_cursor: ForCoordinator<SetCursor>;
+            FetchCursor fetch_cursor: ForCoordinator<FetchCursor>;
             Fetch fetch: ForLeader;
             Unread tell_unread: UnreadPartitions;
             Standing fetch_access_standing: AskStanding;
@@ -195,7 +195,7 @@ impl WireCall for PositionCorrection {
     }
 }
 
-impl WireCall for ForKeeper<SetCursor> {
+impl WireCall for ForCoordinator<SetCursor> {
     wire! { ForwardedSetCursor -> SetCursorAnswer;
         |call| convert::wire_set_cursor(call.request, call.known);
         |outcome| convert::wire_set_cursor_answer(outcome);
@@ -208,7 +208,7 @@ impl WireCall for ForKeeper<SetCursor> {
     }
 }
 
-impl WireCall for ForKeeper<FetchCursor> {
+impl WireCall for ForCoordinator<FetchCursor> {
     wire! { ForwardedFetchCursor -> FetchCursorAnswer;
         |call| convert::wire_fetch_cursor(call.request, call.known);
         |outcome| convert::wire_fetch_cursor_answer(outcome);

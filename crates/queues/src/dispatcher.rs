@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_types::{Offset, QueueSettings};
 
 use crate::open_ranges::OpenRanges;

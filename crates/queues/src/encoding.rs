@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use thiserror::Error;
 

@@ -39,7 +39,7 @@ pub use dispatcher::{
 };
 pub use encoding::Malformed;
 pub use error::QueueError;
-pub use liftbridge_keeper::Millis;
+pub use liftbridge_coordinator::Millis;
 pub use replays::Replays;
 pub use report::{Report, failed_stream, retry_stream};
 pub use shelf::{Piece, Shelf, Want};

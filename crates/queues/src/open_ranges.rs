@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_types::Offset;
 
 use crate::state::{Open, Phase, Place};

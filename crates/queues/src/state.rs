@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 
 /// A page has the open messages among this many offsets. Persisted, never change it.

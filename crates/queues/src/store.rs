@@ -1,7 +1,7 @@
 //! The states in one partition of `__queues`. The leaders of the queues' partitions load and write them.
 //!
-//! The keeper stores no record without those before it, and a head follows its pages. So `reach` never passes an open
-//! message that no page lists, wherever a write ends.
+//! The coordinator stores no record without those before it, and a head follows its pages. So `reach` never passes an
+//! open message that no page lists, wherever a write ends.
 
 mod record;
 #[cfg(test)]
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::{Effects, Holdings, Machine, Millis, SharedTable, TableUse};
+use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, SharedTable, TableUse};
 use liftbridge_types::internal_streams::QUEUES;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::{Effects, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
+use liftbridge_coordinator::{Effects, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
 use liftbridge_partition::{Marker, Outcome, TransactionError};
 use liftbridge_types::ProducerId;
 

@@ -5,8 +5,8 @@
 //!  ------> Empty ------> Open -----------------> Ending ----------------------> Ended --> Open, or Empty
 //! ```
 //!
-//! The record of `Ending` is the decision. The keeper holds back every answer and every marker until the record that
-//! it depends on is committed. `docs/transactions.md` has the protocol and the reasons.
+//! The record of `Ending` is the decision. The coordinator holds back every answer and every marker until the record
+//! that it depends on is committed. `docs/transactions.md` has the protocol and the reasons.
 
 mod access;
 mod coordinator;

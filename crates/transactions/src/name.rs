@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Owner;
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_partition::{Marker, Outcome, Producer, Serial};
 use liftbridge_types::internal_streams::TRANSACTIONS;
 use liftbridge_types::{PartitionId, ProducerEpoch, ProducerId, StreamId};

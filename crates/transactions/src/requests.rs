@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_partition::{Marker, Outcome, Producer};
 use liftbridge_types::{PartitionId, Sequence};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use liftbridge_auth::Owner;
-use liftbridge_keeper::{Holdings, Millis};
+use liftbridge_coordinator::{Holdings, Millis};
 use liftbridge_types::ProducerId;
 
 use crate::name::{Name, Phase};

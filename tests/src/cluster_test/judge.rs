@@ -56,17 +56,18 @@ pub(super) async fn judge(nodes: &mut Nodes, case: &Case<'_>) -> Result<Verdict,
     }
     let mut committed_ends = Vec::new();
     for partition in 0..partitions {
-        let keepers: Vec<&Node> = nodes.all.iter().filter(|node| keeps(partition, node)).collect();
-        committed_ends.push(verdict.read_from_servers(nodes, &keepers, case, partition).await);
+        let coordinators: Vec<&Node> = nodes.all.iter().filter(|node| keeps(partition, node)).collect();
+        committed_ends.push(verdict.read_from_servers(nodes, &coordinators, case, partition).await);
     }
     for node in &mut nodes.all {
         node.kill().await;
     }
     for (partition, end) in committed_ends.into_iter().enumerate() {
-        let keepers = nodes.all.iter().filter(|node| keeps(partition, node));
-        let on_all_disks = keepers.clone().map(|node| case.local_start(node, partition)).max().unwrap_or(0)..end;
-        let copies: Result<Vec<RawCopy>, Failure> =
-            keepers.map(|node| RawCopy::read(&node.id, node.data(), case.stream, partition, &on_all_disks)).collect();
+        let coordinators = nodes.all.iter().filter(|node| keeps(partition, node));
+        let on_all_disks = coordinators.clone().map(|node| case.local_start(node, partition)).max().unwrap_or(0)..end;
+        let copies: Result<Vec<RawCopy>, Failure> = coordinators
+            .map(|node| RawCopy::read(&node.id, node.data(), case.stream, partition, &on_all_disks))
+            .collect();
         match copies {
             Ok(copies) => verdict.judgement.weigh_raw(partition, &copies),
             Err(failure) => verdict.unreadable.push(failure),
@@ -77,13 +78,19 @@ pub(super) async fn judge(nodes: &mut Nodes, case: &Case<'_>) -> Result<Verdict,
 
 impl Verdict {
     /// Checks one partition. Returns the end of the records that all copies have.
-    async fn read_from_servers(&mut self, nodes: &Nodes, keepers: &[&Node], case: &Case<'_>, partition: usize) -> u64 {
+    async fn read_from_servers(
+        &mut self,
+        nodes: &Nodes,
+        coordinators: &[&Node],
+        case: &Case<'_>,
+        partition: usize,
+    ) -> u64 {
         let Self { judgement, unreadable } = self;
         // The files are listed before the reading, so the archive is the only source of the offsets below them.
-        let local_starts: Vec<u64> = keepers.iter().map(|node| case.local_start(node, partition)).collect();
-        let read = keepers.iter().map(|node| read_back(node.addresses.api, case.stream, partition, case.identify));
+        let local_starts: Vec<u64> = coordinators.iter().map(|node| case.local_start(node, partition)).collect();
+        let read = coordinators.iter().map(|node| read_back(node.addresses.api, case.stream, partition, case.identify));
         let mut copies = Vec::new();
-        for ((records, node), local_start) in join_all(read).await.into_iter().zip(keepers).zip(&local_starts) {
+        for ((records, node), local_start) in join_all(read).await.into_iter().zip(coordinators).zip(&local_starts) {
             match records {
                 Ok(records) => {
                     judgement.from_archive += records.iter().filter(|it| it.offset < *local_start).count() as u64;

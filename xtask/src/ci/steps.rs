@@ -21,8 +21,14 @@ const STORAGE: &[&str] = &[
     "crates/broker/",
     "crates/peer/",
 ];
-const STATE_MACHINES: &[&str] =
-    &["crates/keeper/", "crates/groups/", "crates/transactions/", "crates/queues/", "crates/schemas/", "crates/links/"];
+const STATE_MACHINES: &[&str] = &[
+    "crates/coordinator/",
+    "crates/groups/",
+    "crates/transactions/",
+    "crates/queues/",
+    "crates/schemas/",
+    "crates/links/",
+];
 const ARCHIVE: &[&str] = &["crates/tiered-storage/", "crates/object-stores/"];
 const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/"];
 const SLOW_TESTS: &[&str] = &["tests/src/", "tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];

@@ -15,9 +15,11 @@ const PLACES_MAX: usize = 20_000;
 impl AdminCalls<'_> {
     /// `None` if a partition that may have positions of the group cannot be read.
     pub(super) async fn kept_group(self, name: &GroupName) -> Option<KeptGroup> {
-        let keeper = if name.is_kafka { KAFKA_GROUPS } else { CURSORS.name };
+        let internal_stream = if name.is_kafka { KAFKA_GROUPS } else { CURSORS.name };
         let mut kept = KeptGroup::default();
-        let Some(stream) = self.broker.agreed(keeper).filter(|_| self.broker.is_servers_stream(keeper)) else {
+        let Some(stream) =
+            self.broker.agreed(internal_stream).filter(|_| self.broker.is_servers_stream(internal_stream))
+        else {
             return Some(kept);
         };
         let may_have = |id: PartitionId| !name.is_kafka || id.to_wire() == partition_of_kafka_group(&name.id, &stream);
@@ -47,7 +49,7 @@ impl AdminCalls<'_> {
     }
 
     /// Whether each partition with positions of groups has a leader.
-    pub(super) fn has_keepers_of_positions(self) -> bool {
+    pub(super) fn has_coordinators_of_positions(self) -> bool {
         let mut streams = [CURSORS.name, KAFKA_GROUPS].into_iter().filter_map(|name| self.broker.agreed(name));
         streams.all(|stream| stream.partitions.iter().all(|partition| partition.leader.is_some()))
     }

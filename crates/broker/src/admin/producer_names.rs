@@ -11,7 +11,7 @@ use crate::admin::OperationError;
 use crate::broker::AdminCalls;
 use crate::node::Node;
 use crate::publish::PRODUCER_NAMES;
-use liftbridge_keeper::{SharedTable, SharedTables, TableUse};
+use liftbridge_coordinator::{SharedTable, SharedTables, TableUse};
 
 /// How many names one answer lists.
 const LISTED_MAX: usize = 1000;

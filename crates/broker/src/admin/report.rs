@@ -118,7 +118,7 @@ impl AdminCalls<'_> {
     fn add_lags(self, report: &mut ServerReport, is_wanted: impl Fn(&GroupLag) -> bool) {
         let measured = Arc::clone(&self.node.histories.lags.lock());
         report.lags = measured.lags.iter().filter(|lag| is_wanted(lag)).cloned().collect();
-        report.lacks_lags = measured.is_partial || !self.has_keepers_of_positions();
+        report.lacks_lags = measured.is_partial || !self.has_coordinators_of_positions();
     }
 
     /// `None` if the partitions that are led here have nothing.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::kafka_time;
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 use liftbridge_transactions::{
     LIST_NAMES_MAX, ListNames, Name, Phase, TransactionError, partition_of_id, partition_of_name,
 };
@@ -97,7 +97,7 @@ impl Node {
     pub(super) fn transaction_gauges(&self) -> TransactionGauges {
         let (now, stream) = (kafka_time(self.replicas.clock.now()), self.replicas.streams.get(TRANSACTIONS.name));
         let is_led = |id| stream.as_ref().and_then(|stream| stream.partition(id)?.leading_replica()).is_some();
-        let each = self.keepers.transactions.look(|coordinator| {
+        let each = self.coordinators.transactions.look(|coordinator| {
             coordinator.under_way().map(|name| gauges_of(name, now)).fold(TransactionGauges::default(), together)
         });
         each.into_iter().filter_map(|(id, it)| is_led(id).then_some(it)).fold(TransactionGauges::default(), together)

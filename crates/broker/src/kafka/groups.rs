@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_groups::kafka::{
     Group, Groups, KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
     KafkaOffsetChanges, MoveKafkaGroup, OffsetSource, partition_of_kafka_group,
 };
-use liftbridge_keeper::{KeeperError, Shard};
 use liftbridge_metadata_raft::{LogIndex, Stream};
 use liftbridge_types::{KAFKA_GROUPS, PartitionId, StreamId};
 use tokio::time::{Instant, sleep};
@@ -54,17 +54,17 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// When another server coordinates them.
-    pub async fn groups_in(self, partition: i32) -> Result<Arc<Shard<Groups>>, KeeperError> {
-        let partition = PartitionId::from_wire(partition).ok_or(KeeperError::NotLeader)?;
-        self.broker.own_streams().kept(&self.node.keepers.kafka_groups, GROUPS_OF_KAFKA, partition).await
+    pub async fn groups_in(self, partition: i32) -> Result<Arc<Shard<Groups>>, CoordinatorError> {
+        let partition = PartitionId::from_wire(partition).ok_or(CoordinatorError::NotLeader)?;
+        self.broker.own_streams().kept(&self.node.coordinators.kafka_groups, GROUPS_OF_KAFKA, partition).await
     }
 
     /// The groups among which this one is.
     ///
     /// # Errors
     /// When another server coordinates them.
-    pub async fn groups_with(self, id: &str) -> Result<Arc<Shard<Groups>>, KeeperError> {
-        let stream = self.groups_stream().ok_or(KeeperError::NotLeader)?;
+    pub async fn groups_with(self, id: &str) -> Result<Arc<Shard<Groups>>, CoordinatorError> {
+        let stream = self.groups_stream().ok_or(CoordinatorError::NotLeader)?;
         self.groups_in(partition_of_kafka_group(id, &stream)).await
     }
 
@@ -133,7 +133,7 @@ impl KafkaCalls<'_> {
         let (member, end) = (&self.node.member, Instant::now() + timeout);
         while Instant::now() < end && member.lifecycle.is_running() {
             let partition = PartitionId::from_wire(changes.groups_partition);
-            let outcome = match partition.and_then(|id| self.broker.own_streams().keeper_of(GROUPS_OF_KAFKA, id)) {
+            let outcome = match partition.and_then(|id| self.broker.own_streams().coordinator_of(GROUPS_OF_KAFKA, id)) {
                 Some(leader) => member.ask(&leader, changes.clone()).await.ok(),
                 None => None,
             };

@@ -96,7 +96,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When some have no server now.
-    pub fn keepers_of_positions(self) -> Result<BTreeSet<BrokerId>, LinkError> {
+    pub fn coordinators_of_positions(self) -> Result<BTreeSet<BrokerId>, LinkError> {
         let tables = [CURSORS.name, KAFKA_GROUPS].into_iter().filter(|name| self.broker.is_servers_stream(name));
         let tables = Vec::from_iter(tables.filter_map(|name| self.broker.agreed(name)));
         let leaders = tables.iter().flat_map(|table| &table.partitions).map(|partition| partition.leader.clone());
@@ -181,7 +181,7 @@ impl LinkCalls<'_> {
     /// there.
     ///
     /// # Errors
-    /// When the group has members, or its keeper does not answer.
+    /// When the group has members, or its coordinator does not answer.
     pub async fn store_positions(
         self,
         link: &str,

@@ -1,9 +1,9 @@
-//! The partitions of internal streams that this server leads, as the keepers use them.
+//! The partitions of internal streams that this server leads, as the coordinators use them.
 
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use liftbridge_keeper::{Keeper, KeeperError, LedLog, Machine, Shard};
+use liftbridge_coordinator::{CoordinatorError, CoordinatorRuntime, LedLog, Machine, Shard};
 use liftbridge_partition::{Partition, Publish, PublishError, PublishOutcome, PublishReply};
 use liftbridge_types::{AckPolicy, BrokerId, LeaderEpoch, Message, PartitionId, Timestamp};
 use tokio::sync::oneshot;
@@ -16,7 +16,7 @@ use crate::streams::{CURSORS, InternalStream, LocalPartition, LocalStream};
 
 impl OwnStreamCalls<'_> {
     /// The server that has the machine of a partition of `table`, as far as this server knows.
-    pub(crate) fn keeper_of(self, table: InternalStream, id: PartitionId) -> Option<BrokerId> {
+    pub(crate) fn coordinator_of(self, table: InternalStream, id: PartitionId) -> Option<BrokerId> {
         self.stream_of(table)?.partition(id)?.leader()
     }
 
@@ -27,18 +27,19 @@ impl OwnStreamCalls<'_> {
     /// The machine of a partition of `table`, if this server leads it. Resumes the partition if it is paused.
     pub(crate) async fn kept<M: Machine>(
         self,
-        keeper: &Keeper<M>,
+        coordinator: &CoordinatorRuntime<M>,
         table: InternalStream,
         id: PartitionId,
-    ) -> Result<Arc<Shard<M>>, KeeperError> {
-        let stream = self.stream_of(table).filter(|_| self.node.member.has_opened()).ok_or(KeeperError::NotLeader)?;
+    ) -> Result<Arc<Shard<M>>, CoordinatorError> {
+        let stream =
+            self.stream_of(table).filter(|_| self.node.member.has_opened()).ok_or(CoordinatorError::NotLeader)?;
         let log = stream.partition(id).and_then(|it| OwnLog::of(self.node, it)).filter(OwnLog::is_led);
-        let log = log.ok_or(KeeperError::NotLeader)?;
+        let log = log.ok_or(CoordinatorError::NotLeader)?;
         if log.replica.is_pausing() {
             let resumed = self.broker.streams().resume(&stream, id).await;
-            resumed.map_err(|error| KeeperError::Write(error.translate(PublishError::Resume, |_| None)))?;
+            resumed.map_err(|error| CoordinatorError::Write(error.translate(PublishError::Resume, |_| None)))?;
         }
-        Ok(keeper.shard(log))
+        Ok(coordinator.shard(log))
     }
 }
 
@@ -48,7 +49,7 @@ pub(crate) fn read_ahead(node: &Arc<Node>, stream: &LocalStream, partition: &Arc
     if stream.name.as_str() == CURSORS.name
         && let Some(log) = OwnLog::of(node, partition).filter(|log| !log.replica.is_paused())
     {
-        node.keepers.cursors.shard(log);
+        node.coordinators.cursors.shard(log);
     }
 }
 
@@ -178,7 +179,7 @@ mod tests {
             .unwrap();
         broker.shutdown(Shutdown::Graceful(TIMEOUT)).await;
         let broker = start(&volume).await;
-        let owners = || Vec::from_iter(broker.node.keepers.cursors.table_uses().into_iter().map(|it| it.owner));
+        let owners = || Vec::from_iter(broker.node.coordinators.cursors.table_uses().into_iter().map(|it| it.owner));
         let is_read = async {
             while owners().is_empty() {
                 tokio::task::yield_now().await;

@@ -123,11 +123,11 @@ impl OwnStreamCalls<'_> {
     }
 
     fn is_record_of_servers(self, stream: &str, record: &Record) -> bool {
-        let keepers = &self.node.keepers;
+        let coordinators = &self.node.coordinators;
         match stream {
-            name if name == GROUPS_OF_KAFKA.name => keepers.kafka_groups.can_replay(record),
-            name if name == TRANSACTIONS.name => keepers.transactions.can_replay(record),
-            name if name == QUEUES.name => keepers.queues.can_replay(record),
+            name if name == GROUPS_OF_KAFKA.name => coordinators.kafka_groups.can_replay(record),
+            name if name == TRANSACTIONS.name => coordinators.transactions.can_replay(record),
+            name if name == QUEUES.name => coordinators.queues.can_replay(record),
             name if name == SCHEMAS.name => {
                 let mut registry = Registry::default();
                 registry.apply(record.key.as_deref().unwrap_or_default(), &record.value);

@@ -51,7 +51,7 @@ pub struct AskExtent {
 /// A client's request about a cursor, for the server that keeps the cursor. The client's server has checked its
 /// rights.
 #[derive(Clone, Debug)]
-pub struct ForKeeper<R> {
+pub struct ForCoordinator<R> {
     /// The request.
     pub request: R,
     /// The id of the stream that has the cursor's stream name on the client's server.
@@ -209,8 +209,8 @@ calls! {
     Extent(AskExtent) -> Option<PartitionExtent>, |_| MOMENT;
     // The position has to be stored.
     CorrectPosition(PositionCorrection) -> StoredPosition, |_| Duration::from_secs(5);
-    SetCursor(ForKeeper<SetCursor>) -> Result<(), CursorError>, |call| call.timeout;
-    FetchCursor(ForKeeper<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.timeout;
+    SetCursor(ForCoordinator<SetCursor>) -> Result<(), CursorError>, |call| call.timeout;
+    FetchCursor(ForCoordinator<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.timeout;
     Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.timeout;
     Unread(UnreadPartitions) -> (), |_| MOMENT;
     Standing(AskStanding) -> AccessStanding, |_| ACCESS_TIMEOUT;

@@ -12,7 +12,7 @@ use crate::broker::PublishCalls;
 use crate::errors::{DescribeProducersError, OpenProducerError};
 use crate::node::Node;
 use crate::publish::producer_ids::{Naming, new_id};
-use liftbridge_keeper::SharedTable;
+use liftbridge_coordinator::SharedTable;
 
 pub(crate) const PRODUCER_NAMES: SharedTable = SharedTable {
     label: "producer_names",

@@ -1,7 +1,7 @@
 //! Keeps all states of queues on this server within `limits.queues.bytes`, and each owner within its share.
 
 use liftbridge_auth::{Owner, Share};
-use liftbridge_keeper::{Holdings, TableUse};
+use liftbridge_coordinator::{Holdings, TableUse};
 use parking_lot::Mutex;
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_keeper::SharedTable;
+use liftbridge_coordinator::SharedTable;
 use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaCount};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
 use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_keeper::{Holdings, KeeperError, Shard};
+use liftbridge_coordinator::{CoordinatorError, Holdings, Shard};
 use liftbridge_queues::{
     AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
 };
@@ -24,7 +24,7 @@ const SWEEP_TICKS: u64 = 4;
 /// With less room than this, the queues of an owner open no more messages.
 const ROOM_MIN: u64 = 1024;
 
-fn unavailable(error: KeeperError) -> QueueError {
+fn unavailable(error: CoordinatorError) -> QueueError {
     QueueError::unavailable(format_args!("`{}` is not available: {error}", QUEUES.name))
 }
 
@@ -49,9 +49,14 @@ impl QueueCalls<'_> {
         action: StoreAction,
         states: Vec<State>,
     ) -> Result<StoreAnswer, QueueError> {
-        let keeper = self.broker.own_streams().keeper_of(QUEUES, home_of(queue));
-        let keeper = keeper.ok_or_else(|| QueueError::unavailable(format_args!("`{}` has no leader", QUEUES.name)))?;
-        self.node.member.ask(&keeper, StoreCall { queue, action, states }).await.map_err(QueueError::unavailable)?
+        let coordinator = self.broker.own_streams().coordinator_of(QUEUES, home_of(queue));
+        let coordinator =
+            coordinator.ok_or_else(|| QueueError::unavailable(format_args!("`{}` has no leader", QUEUES.name)))?;
+        self.node
+            .member
+            .ask(&coordinator, StoreCall { queue, action, states })
+            .await
+            .map_err(QueueError::unavailable)?
     }
 
     /// The same on the store's server.
@@ -79,13 +84,14 @@ impl QueueCalls<'_> {
     }
 
     pub(super) async fn store(self, partition: PartitionId) -> Result<Arc<Shard<Store>>, QueueError> {
-        self.broker.own_streams().kept(&self.node.keepers.queues, QUEUES, partition).await.map_err(unavailable)
+        self.broker.own_streams().kept(&self.node.coordinators.queues, QUEUES, partition).await.map_err(unavailable)
     }
 
     /// The partitions of `__queues` that this server leads.
     pub(super) fn led_stores(self) -> impl Iterator<Item = PartitionId> {
-        let is_led =
-            move |id: &PartitionId| self.broker.own_streams().keeper_of(QUEUES, *id).as_ref() == Some(self.broker.id());
+        let is_led = move |id: &PartitionId| {
+            self.broker.own_streams().coordinator_of(QUEUES, *id).as_ref() == Some(self.broker.id())
+        };
         (0..QUEUES.partitions).filter_map(PartitionId::new).filter(is_led)
     }
 
@@ -130,7 +136,13 @@ pub(crate) async fn keep_states(node: Weak<Node>) {
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
         let (queues, mut stored) = (broker.queues(), Holdings::default());
-        broker.node.keepers.queues.look(|store| store.holdings().clone()).values().for_each(|it| stored.add_all(it));
+        broker
+            .node
+            .coordinators
+            .queues
+            .look(|store| store.holdings().clone())
+            .values()
+            .for_each(|it| stored.add_all(it));
         broker.node.queues.memory.note_stored(stored);
         if tick % SWEEP_TICKS != 0 || !broker.node.member.has_opened() {
             continue;
@@ -156,7 +168,7 @@ pub(crate) async fn keep_states(node: Weak<Node>) {
 
 fn watch_tables(node: &Weak<Node>) {
     let (Some(strong), [for_memory, for_names]) = (node.upgrade(), [(); 2].map(|()| Weak::clone(node))) else { return };
-    // This replaces the look of the keeper, which knows only its own part.
+    // This replaces the look of the coordinator, which knows only its own part.
     strong
         .shared_tables
         .watch(&MEMORY, move || Vec::from_iter(for_memory.upgrade().map(|it| it.queues.memory.table_use())));
@@ -166,7 +178,7 @@ fn watch_tables(node: &Weak<Node>) {
         Vec::from_iter(node.map(|node| {
             let state = node.member.metadata.state();
             let owner = state.queues().largest_owner();
-            liftbridge_keeper::TableUse { share: state.queues().share(owner), owner: owner.cloned() }
+            liftbridge_coordinator::TableUse { share: state.queues().share(owner), owner: owner.cloned() }
         }))
     });
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use elsewhere::Asked;
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::{CoordinatorError, Machine};
 use liftbridge_groups::Transaction;
 use liftbridge_groups::cursors::{
     Circumstances, CursorError, CursorName, Cursors, FetchCursor, FoundCursor, SetCursor,
 };
-use liftbridge_keeper::{KeeperError, Machine};
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{JoinTicket, Partition, PublishError};
 use liftbridge_transactions::{JoinTransaction, Participant, Producer, partition_of_id};
@@ -89,7 +89,7 @@ impl CursorCalls<'_> {
     ) -> Result<Joined, CursorError> {
         let local = self.node.replicas.streams.get(CURSORS.name).ok_or(CursorError::NoStream)?;
         let replica = local.partition(partition).and_then(|it| it.leading_replica()).cloned();
-        let replica = replica.ok_or_else(|| CursorError::of_keeper(KeeperError::NotLeader, partition))?;
+        let replica = replica.ok_or_else(|| CursorError::of_coordinator(CoordinatorError::NotLeader, partition))?;
         let (stream, ticket) = (local.id, replica.joins().ticket());
         let join = JoinTransaction {
             producer,
@@ -138,7 +138,7 @@ impl CursorCalls<'_> {
         request: impl Fn(&mut Cursors) -> Decided<T>,
     ) -> Result<T, CursorError> {
         let asking = async {
-            let shard = self.broker.own_streams().kept(&self.node.keepers.cursors, CURSORS, partition).await?;
+            let shard = self.broker.own_streams().kept(&self.node.coordinators.cursors, CURSORS, partition).await?;
             let mut waited = Duration::ZERO;
             loop {
                 let (Decided { result, waits }, commit) = shard.apply(&request).await?;
@@ -149,7 +149,7 @@ impl CursorCalls<'_> {
                 waited += POLL;
             }
         };
-        asking.await.map_err(|error| CursorError::of_keeper(error, partition))?
+        asking.await.map_err(|error| CursorError::of_coordinator(error, partition))?
     }
 
     /// Waits while a restore may still bring positions in the stream. A client that hears "no position" before that
@@ -200,6 +200,6 @@ fn check_connection(
 ) -> Result<(), CursorError> {
     match asked {
         Asked::Another if cursors.is_replayed(name) => Err(CursorError::NotLeader { partition }),
-        Asked::Another | Asked::Keeper => Ok(()),
+        Asked::Another | Asked::Coordinator => Ok(()),
     }
 }

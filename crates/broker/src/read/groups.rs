@@ -123,7 +123,7 @@ impl GroupCalls<'_> {
         }
         // If the session with the controller has lapsed, another broker may coordinate the group by now.
         let is_lapsed = !self.node.member.has_opened() || self.node.replicas.host.is_session_lapsed();
-        self.node.coordinator.answer(
+        self.node.member_sessions.answer(
             self.node.replicas.clock.elapsed(),
             &self.node.member.metadata.state(),
             is_lapsed,
@@ -202,8 +202,8 @@ impl Node {
     pub(crate) fn follow_groups(&self, changed: Option<&GroupId>) {
         let (now, state) = (self.replicas.clock.elapsed(), self.member.metadata.state());
         match changed {
-            Some(group) => self.coordinator.follow(now, group, &state),
-            None => self.coordinator.follow_all(now, &state),
+            Some(group) => self.member_sessions.follow(now, group, &state),
+            None => self.member_sessions.follow_all(now, &state),
         }
         self.memberships.lock().follow(&state, changed);
         self.group_readers.follow(&state, changed);

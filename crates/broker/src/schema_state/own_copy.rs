@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::{Holdings, SharedTable};
+use liftbridge_coordinator::{Holdings, SharedTable};
 use liftbridge_schemas::Registry;
 use liftbridge_types::{Header, Message, Offset};
 use parking_lot::Mutex;

@@ -39,16 +39,16 @@ use crate::access_follower::AccessNews;
 use crate::broker::Broker;
 use crate::cluster::{ClusterMember, Progress, Question, Readiness};
 use crate::config::BrokerConfig;
+use crate::coordinators::Coordinators;
 use crate::directories;
 use crate::errors::StartError;
 use crate::follow::{
     MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
     send_heartbeats,
 };
-use crate::group_state::Coordinator;
+use crate::group_state::MemberSessions;
 use crate::histories::Histories;
 use crate::inbox::Inbox;
-use crate::keepers::Keepers;
 use crate::node::Node;
 use crate::own_streams::{own_subject, publish_activity, read_ahead, wait_for_own_stream};
 use crate::read::{make_cursors_stream, put_out_the_silent, tell_of_the_unread};
@@ -160,9 +160,9 @@ pub(crate) async fn begin_node(
         runtime: Handle::current(),
         audience: OnceLock::new(),
         links: OnceLock::new(),
-        keepers: Keepers::new(&config, &shared_tables),
+        coordinators: Coordinators::new(&config, &shared_tables),
         group_timeouts: config.group_timeouts,
-        coordinator: Coordinator::new(identity.id.clone(), config.group_timeouts.consumer),
+        member_sessions: MemberSessions::new(identity.id.clone(), config.group_timeouts.consumer),
         memberships: Default::default(),
         group_readers: Arc::default(),
         queues: crate::queue_state::LedQueues::new(config.queues_bytes_max),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Owner;
-use liftbridge_keeper::{KeeperError, Shard};
+use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_transactions::{
     ChangeName, Coordinator, Dialect, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName,
     Participant, Producer, Serial, Standing, TransactionError, Woken, partition_of_id, partition_of_name,
@@ -20,7 +20,7 @@ use crate::streams::TRANSACTIONS;
 type Answer<T> = Result<T, TransactionError>;
 
 /// Each request can be repeated, so its client need not know more.
-pub(super) fn unavailable(error: KeeperError) -> TransactionError {
+pub(super) fn unavailable(error: CoordinatorError) -> TransactionError {
     tracing::debug!(%error, "a request about a transaction has no answer");
     TransactionError::Unavailable
 }
@@ -28,7 +28,7 @@ pub(super) fn unavailable(error: KeeperError) -> TransactionError {
 impl TransactionCalls<'_> {
     /// The coordinator of a partition that this server leads.
     pub(crate) async fn coordinator(self, partition: PartitionId) -> Answer<Arc<Shard<Coordinator>>> {
-        let kept = self.broker.own_streams().kept(&self.node.keepers.transactions, TRANSACTIONS, partition).await;
+        let kept = self.broker.own_streams().kept(&self.node.coordinators.transactions, TRANSACTIONS, partition).await;
         kept.inspect(|shard| self.keep_sending_markers(partition, shard)).map_err(unavailable)
     }
 

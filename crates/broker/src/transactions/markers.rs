@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_keeper::Shard;
+use liftbridge_coordinator::Shard;
 use liftbridge_transactions::{Coordinator, Ending, Marker, Participant, Woken};
 use liftbridge_types::{BrokerId, PartitionId};
 use tokio::task::JoinSet;
@@ -22,7 +22,7 @@ impl TransactionCalls<'_> {
     /// Starts the task for the markers of a coordinator, unless it runs.
     pub(super) fn keep_sending_markers(self, partition: PartitionId, shard: &Arc<Shard<Coordinator>>) {
         let task = || send_markers(Arc::downgrade(self.node), Arc::clone(shard));
-        self.node.keepers.transactions.run_beside(partition, shard, task);
+        self.node.coordinators.transactions.run_beside(partition, shard, task);
     }
 }
 

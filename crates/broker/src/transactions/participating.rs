@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use liftbridge_coordinator::CoordinatorRuntime;
 use liftbridge_groups::KeepsPositions;
-use liftbridge_keeper::Keeper;
 use liftbridge_partition::PublishError;
 use liftbridge_transactions::{Marker, Participant, Producer, TransactionError};
 use liftbridge_types::{PartitionId, Sequence};
@@ -67,15 +67,16 @@ impl TransactionCalls<'_> {
     }
 
     pub(super) async fn write_marker(self, participant: Participant, marker: Marker) -> Result<(), PublishError> {
-        let (target, keepers) = (self.target_of(participant).ok_or(PublishError::NotLeader)?, &self.node.keepers);
+        let (target, coordinators) =
+            (self.target_of(participant).ok_or(PublishError::NotLeader)?, &self.node.coordinators);
         let is = |table: InternalStream| target.stream.name.as_str() == table.name && self.node.member.owns(table.name);
         if is(CURSORS) {
             // This keeps out positions that come after their marker. A late marker does no harm to positions.
             let _ =
                 target.partition.leading_replica().ok_or(PublishError::NotLeader)?.joins().admit_marker(&marker, false);
-            Ok(self.end_positions(&keepers.cursors, CURSORS, target.id, marker).await?)
+            Ok(self.end_positions(&coordinators.cursors, CURSORS, target.id, marker).await?)
         } else if is(GROUPS_OF_KAFKA) {
-            Ok(self.end_positions(&keepers.kafka_groups, GROUPS_OF_KAFKA, target.id, marker).await?)
+            Ok(self.end_positions(&coordinators.kafka_groups, GROUPS_OF_KAFKA, target.id, marker).await?)
         } else {
             self.broker.publishing().write_marker(&target, marker).await
         }
@@ -83,12 +84,12 @@ impl TransactionCalls<'_> {
 
     async fn end_positions<M: KeepsPositions>(
         self,
-        keeper: &Keeper<M>,
+        coordinator: &CoordinatorRuntime<M>,
         table: InternalStream,
         partition: PartitionId,
         marker: Marker,
     ) -> Result<(), TransactionError> {
-        let shard = self.broker.own_streams().kept(keeper, table, partition).await.map_err(unavailable)?;
+        let shard = self.broker.own_streams().kept(coordinator, table, partition).await.map_err(unavailable)?;
         shard.with(|positions| positions.end_transaction(&marker)).await.map_err(unavailable)?;
         // Damage may hide a pending position that an absent replica has. It will lead, and needs the marker then.
         let (name, agreed) =

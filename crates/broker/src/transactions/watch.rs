@@ -6,8 +6,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use liftbridge_coordinator::CoordinatorRuntime;
 use liftbridge_groups::KeepsPositions;
-use liftbridge_keeper::Keeper;
 use liftbridge_partition::PublishError;
 use liftbridge_transactions::{Participant, Producer, Standing, partition_of_id};
 use tokio::task::JoinSet;
@@ -73,15 +73,20 @@ impl TransactionCalls<'_> {
                 }));
             }
         }
-        self.find_positions(&self.node.keepers.cursors, CURSORS, &mut found);
-        self.find_positions(&self.node.keepers.kafka_groups, GROUPS_OF_KAFKA, &mut found);
+        self.find_positions(&self.node.coordinators.cursors, CURSORS, &mut found);
+        self.find_positions(&self.node.coordinators.kafka_groups, GROUPS_OF_KAFKA, &mut found);
         found
     }
 
     /// A pending position holds up no client before its machine is loaded.
-    fn find_positions<M: KeepsPositions>(self, keeper: &Keeper<M>, table: InternalStream, found: &mut BTreeSet<Found>) {
+    fn find_positions<M: KeepsPositions>(
+        self,
+        coordinator: &CoordinatorRuntime<M>,
+        table: InternalStream,
+        found: &mut BTreeSet<Found>,
+    ) {
         let Some(stream) = self.node.replicas.streams.get(table.name) else { return };
-        for (partition, pending) in keeper.look(M::open_transactions) {
+        for (partition, pending) in coordinator.look(M::open_transactions) {
             let participant = Participant { stream: stream.id, partition };
             found.extend(pending.iter().map(|it| Found {
                 participant,

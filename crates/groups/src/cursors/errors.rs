@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use liftbridge_keeper::KeeperError;
+use liftbridge_coordinator::CoordinatorError;
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{ErrorClass, ErrorKind, MetadataUnavailable, PublishError, classes};
 use liftbridge_types::{ConsumerId, Offset, PartitionId};
@@ -170,14 +170,14 @@ fn of_record(ErrorClass { kind, reason, may_be_stored }: ErrorClass) -> ErrorCla
 }
 
 impl CursorError {
-    /// The error for a cursor in this partition of `__cursors` whose keeper has not answered.
-    pub fn of_keeper(error: KeeperError, partition: PartitionId) -> Self {
+    /// The error for a cursor in this partition of `__cursors` whose coordinator has not answered.
+    pub fn of_coordinator(error: CoordinatorError, partition: PartitionId) -> Self {
         match error {
-            KeeperError::NotLeader => Self::NotLeader { partition },
-            KeeperError::Loading | KeeperError::Late => Self::Late { partition },
-            KeeperError::Write(PublishError::Resume(cause)) => Self::Resume(cause),
-            KeeperError::Write(refusal) => Self::Publish(refusal),
-            KeeperError::Unreadable(reason) => Self::Unreadable { partition, reason },
+            CoordinatorError::NotLeader => Self::NotLeader { partition },
+            CoordinatorError::Loading | CoordinatorError::Late => Self::Late { partition },
+            CoordinatorError::Write(PublishError::Resume(cause)) => Self::Resume(cause),
+            CoordinatorError::Write(refusal) => Self::Publish(refusal),
+            CoordinatorError::Unreadable(reason) => Self::Unreadable { partition, reason },
         }
     }
 }

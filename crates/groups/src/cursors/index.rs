@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::{Holdings, TableUse};
+use liftbridge_coordinator::{Holdings, TableUse};
 use liftbridge_types::Offset;
 
 use super::record::{Cursor, Pending, owner_in};

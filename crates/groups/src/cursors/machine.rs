@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::{Effects, Machine, Refused, SharedTable, TableUse};
+use liftbridge_coordinator::{Effects, Machine, Refused, SharedTable, TableUse};
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{Marker, Outcome};
 use liftbridge_types::{Offset, PartitionId, StreamId, group_of_cursor};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::Millis;
 use liftbridge_kafka_codec::{ErrorCode, Field as _};
-use liftbridge_keeper::Millis;
 
 use super::record::{FORM, Profile, StoredConsumer, StoredPartition, Topic};
 use super::room::{ENTRY_BYTES, Held};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use liftbridge_coordinator::Millis;
 use liftbridge_kafka_codec::ErrorCode;
-use liftbridge_keeper::Millis;
 use liftbridge_metadata_raft::{Assignment, PARTITIONS_PER_STREAM_MAX, assign};
 
 use super::consumer::{Consumer, ELEMENT_BYTES, Partition};

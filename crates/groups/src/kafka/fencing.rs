@@ -1,8 +1,8 @@
 //! Which clients may commit and fetch the offsets of a group.
 
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::Millis;
 use liftbridge_kafka_codec::ErrorCode;
-use liftbridge_keeper::Millis;
 
 use super::consumer::Partition;
 use super::group::{Group, Phase};

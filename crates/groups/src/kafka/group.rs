@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::{Effects, Holdings, Millis, Ticket};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{join_group, sync_group};
-use liftbridge_keeper::{Effects, Holdings, Millis, Ticket};
 
 use super::consumers::Consumers;
 use super::record::{GroupRecord, KeptOffset, PendingOffset, StoredGroup, StoredMember, with_owners};

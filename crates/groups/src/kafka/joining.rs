@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::Ticket;
 use liftbridge_kafka_codec::messages::join_group::{JoinGroupResponseMember, Request, Response};
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
-use liftbridge_keeper::Ticket;
 
 use super::consumer::Catalog;
 use super::group::{Deferred, Group, Joiner, Member, Phase, Promise, Step};

@@ -2,8 +2,8 @@
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::kafka_time;
+use liftbridge_coordinator::CoordinatorError;
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
-use liftbridge_keeper::KeeperError;
 use liftbridge_metadata_raft::Stream;
 use liftbridge_partition::classes;
 use liftbridge_types::internal_streams::GROUPS_OF_KAFKA;
@@ -142,9 +142,9 @@ classes!(KafkaGroupsError {
 /// The longest id of a group. The record of each offset repeats it.
 pub const KAFKA_GROUP_BYTES_MAX: usize = 1024;
 
-impl From<KeeperError> for KafkaGroupsError {
-    fn from(error: KeeperError) -> Self {
-        if error == KeeperError::NotLeader { Self::NotLeader } else { Self::Loading }
+impl From<CoordinatorError> for KafkaGroupsError {
+    fn from(error: CoordinatorError) -> Self {
+        if error == CoordinatorError::NotLeader { Self::NotLeader } else { Self::Loading }
     }
 }
 

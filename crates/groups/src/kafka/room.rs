@@ -5,7 +5,7 @@
 //! that makes nothing larger is never refused.
 
 use liftbridge_auth::{Owner, Share};
-use liftbridge_keeper::SharedTable;
+use liftbridge_coordinator::SharedTable;
 
 /// The memory of a group, a member or an offset without its texts. An estimate.
 pub(super) const ENTRY_BYTES: usize = 256;

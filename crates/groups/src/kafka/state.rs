@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
+use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_kafka_codec::{DecodeError, ErrorCode};
-use liftbridge_keeper::{Effects, Holdings, Machine, Millis, Refused, SharedTable, TableUse, Ticket};
 use liftbridge_partition::{JoinTicket, Joins, Marker};
 use liftbridge_types::{Header, ProducerId};
 

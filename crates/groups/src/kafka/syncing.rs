@@ -1,9 +1,9 @@
 //! The second half of a rebalance: the leader hands in the assignments, and each member gets its own.
 
 use bytes::Bytes;
+use liftbridge_coordinator::Ticket;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::sync_group::{Request, Response};
-use liftbridge_keeper::Ticket;
 
 use super::group::{Deferred, Group, Phase, Step};
 

@@ -5,9 +5,9 @@ mod shares;
 mod simulation;
 
 use bytes::Bytes;
+use liftbridge_coordinator::{Machine, Millis, Ticket};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
-use liftbridge_keeper::{Machine, Millis, Ticket};
 use liftbridge_types::Message;
 
 use super::group::{Deferred, Joiner, Phase};

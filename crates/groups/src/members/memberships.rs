@@ -11,7 +11,7 @@ use liftbridge_auth::Owner;
 use liftbridge_metadata_raft::{ClusterState, Group, JoinGroup};
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, StreamName};
 
-use liftbridge_keeper::{Holdings, SharedTable, TableUse};
+use liftbridge_coordinator::{Holdings, SharedTable, TableUse};
 
 /// The table, as operators see it.
 pub const MEMBERS: SharedTable = SharedTable {

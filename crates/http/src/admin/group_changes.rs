@@ -182,7 +182,7 @@ pub(super) async fn delete(caller: &Caller, id: &str, mut parameters: Parameters
     carry_out(caller, &group, None, moves.collect()).await
 }
 
-/// The keeper of the positions checks the members again. This check gives a preview the same answer.
+/// The coordinator of the positions checks the members again. This check gives a preview the same answer.
 fn check_is_idle(group: &Group) -> Result<(), Refusal> {
     match group.members.len() {
         0 if group.is_complete => Ok(()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_broker::calls::{AskCommitted, AskExtent, ForKeeper, Propose, WriteMarkers};
+use liftbridge_broker::calls::{AskCommitted, AskExtent, ForCoordinator, Propose, WriteMarkers};
 use liftbridge_broker::{
     BrokerLife, Command, CursorError, CursorName, FetchCursor, FoundCursor, Heartbeat, HeartbeatAnswer, Join,
     JoinAnswer, LogIndex, PartitionExtent, PeerError, Peers, PositionCorrection, ProposeAnswer, Publish, PublishError,
@@ -77,7 +77,7 @@ async fn a_cursor_is_asked_for_at_another_server() {
     let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
     let found = Ok(FoundCursor { position: 3, stream: known });
     // These are more calls than may run at the same time.
-    let asked = (0..600).map(|_| a.ask(ForKeeper { request: fetch.clone(), known, timeout }));
+    let asked = (0..600).map(|_| a.ask(ForCoordinator { request: fetch.clone(), known, timeout }));
     assert!(futures_util::future::join_all(asked).await.iter().all(|answer| *answer == Ok(found.clone())));
     let set = SetCursor {
         name,
@@ -90,7 +90,7 @@ async fn a_cursor_is_asked_for_at_another_server() {
         transaction: None,
         copy: None,
     };
-    let refused = a.ask(ForKeeper { request: set, known, timeout }).await;
+    let refused = a.ask(ForCoordinator { request: set, known, timeout }).await;
     assert_eq!(refused, Ok(Err(CursorError::NoStream)), "it answers what the other one says");
     drop(b);
 }

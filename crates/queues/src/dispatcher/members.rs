@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use liftbridge_keeper::Millis;
+use liftbridge_coordinator::Millis;
 
 use super::Dispatcher;
 use crate::state::{Head, Place};

@@ -114,13 +114,13 @@ pub(super) enum PositionTold {
 /// A position that a client keeps for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Bookmark {
-    pub(super) keeper: Keeper,
+    pub(super) store: PositionStore,
     pub(super) partition: PartitionKey,
 }
 
 /// What keeps a bookmark: it is a cursor, or the offset of a group of Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Keeper {
+pub(super) enum PositionStore {
     Cursors,
     Kafka,
 }

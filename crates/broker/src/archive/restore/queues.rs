@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::Machine;
+use liftbridge_coordinator::Machine;
 use liftbridge_metadata_raft::{Queue, QueuedStream};
 use liftbridge_queues::{Head, Place, QueueError, State, StateId, Store, StoreAction};
 use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName, Timestamp};

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::broker::CursorCalls;
 use crate::cluster::CATCHING_UP_TIMEOUT;
 use crate::peers::PeerError;
-use crate::peers::calls::ForKeeper;
+use crate::peers::calls::ForCoordinator;
 use crate::streams::CURSORS;
 
 /// How long to wait for the leader's answer, unless the client gives less time. The leader itself gives up earlier.
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(7);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     /// The server that keeps the cursor.
-    Keeper,
+    Coordinator,
     /// Another server, which has passed the request on.
     Another,
 }
@@ -36,17 +36,17 @@ impl CursorCalls<'_> {
     /// See [`CursorError`].
     pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
         let set = SetCursor { owner: request.owner().cloned(), ..request.into_request() };
-        // An older keeper would take the position for a plain one.
+        // An older coordinator would take the position for a plain one.
         if set.transaction.is_some() && !self.broker.transactions().are_on() {
             return Err(CursorError::Publish(TransactionError::LevelNotReached.into()));
         }
         self.check_partition(&set).await?;
-        let Some((keeper, partition)) = self.other_keeper(&set.name).await else {
-            return self.set_cursor_here(set, Asked::Keeper).await;
+        let Some((coordinator, partition)) = self.other_coordinator(&set.name).await else {
+            return self.set_cursor_here(set, Asked::Coordinator).await;
         };
         let known = self.stream_of(&set.name);
-        let call = ForKeeper { request: set, known, timeout: self.time_for_keeper() };
-        let answered = self.node.member.peers.ask(&keeper, call).await;
+        let call = ForCoordinator { request: set, known, timeout: self.time_for_coordinator() };
+        let answered = self.node.member.peers.ask(&coordinator, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
 
@@ -56,12 +56,12 @@ impl CursorCalls<'_> {
     /// See [`CursorError`].
     pub async fn fetch_cursor(self, request: Authorized<FetchCursor>) -> Result<FoundCursor, CursorError> {
         let fetch = request.into_request();
-        let Some((keeper, partition)) = self.other_keeper(&fetch.name).await else {
-            return self.fetch_cursor_here(fetch, Asked::Keeper).await;
+        let Some((coordinator, partition)) = self.other_coordinator(&fetch.name).await else {
+            return self.fetch_cursor_here(fetch, Asked::Coordinator).await;
         };
         let known = self.stream_of(&fetch.name);
-        let call = ForKeeper { request: fetch, known, timeout: self.time_for_keeper() };
-        let answered = self.node.member.peers.ask(&keeper, call).await;
+        let call = ForCoordinator { request: fetch, known, timeout: self.time_for_coordinator() };
+        let answered = self.node.member.peers.ask(&coordinator, call).await;
         answered.unwrap_or_else(|error| Err(unanswered(partition, &error)))
     }
 
@@ -102,26 +102,26 @@ impl CursorCalls<'_> {
     }
 
     /// The leader of the partition that keeps a cursor, and the partition, as far as this server knows.
-    pub(super) fn keeper_of(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
+    pub(super) fn coordinator_of(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
         let cursors = self.node.replicas.streams.get(CURSORS.name)?;
         let partition = cursors.partitions.get(name.kept_in(cursors.partitions.len()))?.route().partition;
-        Some((self.broker.own_streams().keeper_of(CURSORS, partition)?, partition))
+        Some((self.broker.own_streams().coordinator_of(CURSORS, partition)?, partition))
     }
 
     /// The same, if that leader is another server. `None` = this server has to answer, even if only with an error.
-    async fn other_keeper(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
+    async fn other_coordinator(self, name: &CursorName) -> Option<(BrokerId, PartitionId)> {
         if !self.node.member.lifecycle.is_running() {
             return None;
         }
         self.node.replicas.hear_of_stream(CURSORS.name).await;
-        self.keeper_of(name).filter(|(keeper, _)| *keeper != self.node.member.id)
+        self.coordinator_of(name).filter(|(coordinator, _)| *coordinator != self.node.member.id)
     }
 
     fn stream_of(self, name: &CursorName) -> Option<StreamId> {
         self.node.replicas.streams.get(&name.stream).map(|stream| stream.id)
     }
 
-    fn time_for_keeper(self) -> Duration {
+    fn time_for_coordinator(self) -> Duration {
         self.broker.end_of(TIMEOUT).saturating_duration_since(Instant::now())
     }
 

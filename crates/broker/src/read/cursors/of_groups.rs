@@ -136,8 +136,8 @@ impl CursorCalls<'_> {
             return StoredPosition::Nowhere;
         }
         let Some(name) = self.name_of(&correction) else { return StoredPosition::Unknown };
-        let Some((keeper, _)) = self.keeper_of(&name) else { return StoredPosition::Unknown };
-        self.node.member.ask(&keeper, correction).await.unwrap_or(StoredPosition::Unknown)
+        let Some((coordinator, _)) = self.coordinator_of(&name) else { return StoredPosition::Unknown };
+        self.node.member.ask(&coordinator, correction).await.unwrap_or(StoredPosition::Unknown)
     }
 
     /// The same, on the server that keeps the position.

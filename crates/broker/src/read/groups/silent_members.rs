@@ -10,7 +10,7 @@ use crate::node::Node;
 /// Removes silent consumers from their groups, until the node is dropped.
 pub(crate) async fn put_out_the_silent(node: Weak<Node>) {
     let Some((mut is_needed, interval)) =
-        node.upgrade().map(|node| (node.coordinator.is_needed.subscribe(), node.coordinator.interval()))
+        node.upgrade().map(|node| (node.member_sessions.is_needed.subscribe(), node.member_sessions.interval()))
     else {
         return;
     };
@@ -18,7 +18,7 @@ pub(crate) async fn put_out_the_silent(node: Weak<Node>) {
         tokio::time::sleep(interval).await;
         let Some(node) = node.upgrade().filter(|node| node.member.lifecycle.is_running()) else { return };
         let now = node.replicas.clock.elapsed();
-        let silent = node.coordinator.silent(now, &node.member.metadata.state());
+        let silent = node.member_sessions.silent(now, &node.member.metadata.state());
         for leaving in silent {
             if !put_out(&node, leaving).await {
                 break;

@@ -40,18 +40,18 @@ fn by(id: &str, epoch: u64) -> GroupReader {
 }
 
 /// Commits the records that wait. Returns whether there were any.
-fn store(keeper: &mut Cursors) -> bool {
-    let records = std::mem::take(&mut keeper.effects.records);
+fn store(coordinator: &mut Cursors) -> bool {
+    let records = std::mem::take(&mut coordinator.effects.records);
     for Message { key, value, headers } in records.iter().cloned() {
-        keeper.replay(&Record { offset: Offset::ZERO, time: Timestamp::EPOCH, key, value, headers }).unwrap();
+        coordinator.replay(&Record { offset: Offset::ZERO, time: Timestamp::EPOCH, key, value, headers }).unwrap();
     }
-    keeper.on_committed();
+    coordinator.on_committed();
     !records.is_empty()
 }
 
 /// Commits `position`, for a member or without naming one. Returns the group's position after that.
 fn commit(
-    keeper: &mut Cursors,
+    coordinator: &mut Cursors,
     position: i64,
     member: Option<GroupReader>,
     members: &Group,
@@ -68,15 +68,15 @@ fn commit(
         copy: None,
     };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
-    keeper.set(&set, None, Some(&extent), &around(Some(members)))?;
-    store(keeper);
-    keeper.find(&name(), None, &around(Some(members)))
+    coordinator.set(&set, None, Some(&extent), &around(Some(members)))?;
+    store(coordinator);
+    coordinator.find(&name(), None, &around(Some(members)))
 }
 
 #[test]
 fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if_it_is_refused() {
-    let (mut keeper, members) = (Cursors::new(PartitionId::default()), group(&[("a", 5)]));
-    assert_eq!(commit(&mut keeper, 4, Some(by("a", 5)), &members), Ok(4));
+    let (mut coordinator, members) = (Cursors::new(PartitionId::default()), group(&[("a", 5)]));
+    assert_eq!(commit(&mut coordinator, 4, Some(by("a", 5)), &members), Ok(4));
     let around = around(Some(&members));
     for position in [9, 7] {
         let member = Some(by("a", 5));
@@ -91,34 +91,41 @@ fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if
             transaction: None,
             copy: None,
         };
-        keeper.set(&set, None, None, &around).unwrap();
+        coordinator.set(&set, None, None, &around).unwrap();
     }
-    assert_eq!(keeper.effects.records.len(), 1, "a group does not go back");
-    assert!(keeper.is_being_set(&name()));
-    assert_eq!((keeper.find(&name(), None, &around), keeper.find(&name(), Some(&by("a", 5)), &around)), (Ok(4), Ok(9)));
-    keeper.effects.records.clear();
-    assert!(keeper.rewind() && !keeper.is_being_set(&name()));
-    assert_eq!(commit(&mut keeper, 7, Some(by("a", 5)), &members), Ok(7));
+    assert_eq!(coordinator.effects.records.len(), 1, "a group does not go back");
+    assert!(coordinator.is_being_set(&name()));
+    assert_eq!(
+        (coordinator.find(&name(), None, &around), coordinator.find(&name(), Some(&by("a", 5)), &around)),
+        (Ok(4), Ok(9))
+    );
+    coordinator.effects.records.clear();
+    assert!(coordinator.rewind() && !coordinator.is_being_set(&name()));
+    assert_eq!(commit(&mut coordinator, 7, Some(by("a", 5)), &members), Ok(7));
 }
 
 #[test]
 fn a_member_that_was_put_out_commits_nothing_from_before_even_if_it_has_joined_again() {
-    let mut keeper = Cursors::new(PartitionId::default());
+    let mut coordinator = Cursors::new(PartitionId::default());
     let both = group(&[("a", 5), ("b", 12)]);
-    assert_eq!(commit(&mut keeper, 4, Some(by("a", 5)), &both), Ok(4));
-    assert_eq!(commit(&mut keeper, 5, Some(by("a", 12)), &both), Ok(5), "the group has changed, and it has stayed");
+    assert_eq!(commit(&mut coordinator, 4, Some(by("a", 5)), &both), Ok(4));
+    assert_eq!(
+        commit(&mut coordinator, 5, Some(by("a", 12)), &both),
+        Ok(5),
+        "the group has changed, and it has stayed"
+    );
     let refused = |id: &str| CursorError::NotInGroup { consumer: ConsumerId::new(id).unwrap(), group: "g".to_owned() };
-    assert_eq!(commit(&mut keeper, 9, Some(by("b", 11)), &both), Err(refused("b")), "that was in its former life");
-    assert_eq!(commit(&mut keeper, 9, Some(by("c", 12)), &both), Err(refused("c")));
-    assert_eq!(commit(&mut keeper, 9, None, &both), Ok(9), "existing clients do not say who they are");
+    assert_eq!(commit(&mut coordinator, 9, Some(by("b", 11)), &both), Err(refused("b")), "that was in its former life");
+    assert_eq!(commit(&mut coordinator, 9, Some(by("c", 12)), &both), Err(refused("c")));
+    assert_eq!(commit(&mut coordinator, 9, None, &both), Ok(9), "existing clients do not say who they are");
 }
 
 #[test]
 fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_wrong() {
-    let mut keeper = Cursors::new(PartitionId::default());
+    let mut coordinator = Cursors::new(PartitionId::default());
     let members = group(&[("a", 5)]);
     let behind = CursorError::Behind { named: LogIndex::new(21), agreed: AGREED };
-    assert_eq!(commit(&mut keeper, 4, Some(by("a", 21)), &members), Err(behind.clone()));
+    assert_eq!(commit(&mut coordinator, 4, Some(by("a", 21)), &members), Err(behind.clone()));
     let newer = SetCursor {
         name: name(),
         position: 4,
@@ -130,13 +137,13 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         transaction: None,
         copy: None,
     };
-    assert_eq!(keeper.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
-    assert_eq!(keeper.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
+    assert_eq!(coordinator.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
+    assert_eq!(coordinator.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
 }
 
 #[test]
 fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one() {
-    let mut keeper = Cursors::new(PartitionId::default());
+    let mut coordinator = Cursors::new(PartitionId::default());
     let members = group(&[("a", 5)]);
     let anew = Circumstances { stream: Some(StreamId::new(9)), ..around(Some(&members)) };
     let mut commit = |epoch: u64| {
@@ -153,8 +160,8 @@ fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one()
             transaction: None,
             copy: None,
         };
-        keeper.set(&set, None, None, &anew).unwrap();
-        store(&mut keeper)
+        coordinator.set(&set, None, None, &anew).unwrap();
+        store(&mut coordinator)
     };
     assert!(!commit(8));
     assert!(commit(9), "the group has changed with the stream");
@@ -178,20 +185,20 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
     let marker = |serial, outcome| Marker { producer: transaction.producer, serial, outcome };
     let late = CursorError::Late { partition: PartitionId::default() };
     for (serial, outcome, expected) in [(2, Outcome::Commit, 9), (2, Outcome::Abort, 5), (3, Outcome::Commit, 5)] {
-        let mut keeper = Cursors::new(PartitionId::default());
-        keeper.set(&set(&own, 5, None), None, None, &around(None)).unwrap();
-        keeper.set(&set(&own, 9, None), Some(transaction), None, &around(None)).unwrap();
-        keeper.end_transaction(&marker(1, Outcome::Commit));
-        store(&mut keeper);
-        assert_eq!(keeper.open_transactions(), [transaction]);
-        assert_eq!(keeper.set(&set(&own, 7, None), None, None, &around(None)), Err(late.clone()));
-        keeper.end_transaction(&marker(serial, outcome));
-        assert_eq!(keeper.find(&own, None, &around(None)), Err(late.clone()));
-        store(&mut keeper);
-        assert_eq!(keeper.find(&own, None, &around(None)), Ok(expected));
+        let mut coordinator = Cursors::new(PartitionId::default());
+        coordinator.set(&set(&own, 5, None), None, None, &around(None)).unwrap();
+        coordinator.set(&set(&own, 9, None), Some(transaction), None, &around(None)).unwrap();
+        coordinator.end_transaction(&marker(1, Outcome::Commit));
+        store(&mut coordinator);
+        assert_eq!(coordinator.open_transactions(), [transaction]);
+        assert_eq!(coordinator.set(&set(&own, 7, None), None, None, &around(None)), Err(late.clone()));
+        coordinator.end_transaction(&marker(serial, outcome));
+        assert_eq!(coordinator.find(&own, None, &around(None)), Err(late.clone()));
+        store(&mut coordinator);
+        assert_eq!(coordinator.find(&own, None, &around(None)), Ok(expected));
 
         let (unassigned, members) = (set(&name(), 9, Some(by("a", 12))), group(&[("a", 5)]));
-        let refused = keeper.set(&unassigned, Some(transaction), None, &around(Some(&members)));
+        let refused = coordinator.set(&unassigned, Some(transaction), None, &around(Some(&members)));
         assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
     }
 }
@@ -200,7 +207,7 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
 fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed() {
     let mut members = group(&[("a", 5)]);
     members.assignment.insert(StreamName::new("orders").unwrap(), vec![ConsumerId::new("a").unwrap()]);
-    let (mut keeper, around) = (Cursors::new(PartitionId::default()), around(Some(&members)));
+    let (mut coordinator, around) = (Cursors::new(PartitionId::default()), around(Some(&members)));
     let mut set = |position, first: Option<u64>| {
         let producer = Default::default();
         let transaction = first.map(|first| InTransaction { producer, first_offset: Some(Offset::new(first)) });
@@ -216,7 +223,7 @@ fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed()
             transaction,
             copy: None,
         };
-        keeper.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &around)
+        coordinator.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &around)
     };
     set(5, None).unwrap();
     assert_eq!(set(9, Some(5)), Err(CursorError::GroupStays { group: "g".to_owned() }));
@@ -245,7 +252,8 @@ fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
 
 #[test]
 fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
-    let (mut keeper, name) = (Cursors::new(PartitionId::default()), CursorName { cursor: "c".to_owned(), ..name() });
+    let (mut coordinator, name) =
+        (Cursors::new(PartitionId::default()), CursorName { cursor: "c".to_owned(), ..name() });
     let [careful, replacing] = [false, true].map(|replaces_own| Some(crate::PositionCopy { replaces_own }));
     for (copy, position, kept) in
         [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]
@@ -253,8 +261,8 @@ fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
         let (stream, reset, member, connection_id, owner, transaction) = Default::default();
         let set =
             SetCursor { name: name.clone(), position, stream, reset, member, connection_id, owner, transaction, copy };
-        keeper.set(&set, None, None, &around(None)).unwrap();
-        store(&mut keeper);
-        assert_eq!(keeper.find(&name, None, &around(None)), Ok(kept));
+        coordinator.set(&set, None, None, &around(None)).unwrap();
+        store(&mut coordinator);
+        assert_eq!(coordinator.find(&name, None, &around(None)), Ok(kept));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use liftbridge_commitlog::Record;
-use liftbridge_keeper::Machine;
+use liftbridge_coordinator::Machine;
 use liftbridge_types::{Message, Timestamp};
 use proptest::prelude::*;
 

@@ -6,7 +6,7 @@ use super::{Step, World};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::process::Client;
 use crate::cluster::replica::Replica;
-use crate::cluster::words::{Bookmark, BookmarkTold, Keeper, Said, Target};
+use crate::cluster::words::{Bookmark, BookmarkTold, PositionStore, Said, Target};
 
 /// The one group of Kafka's, and the one cursor.
 const NAME: &str = "k";
@@ -26,9 +26,10 @@ impl World {
         if self.excuses(Excuse::Namesake, self.is_ambiguous(target.key)) {
             return Ok(self.idle("no stream"));
         }
-        let keeper = if self.dice.percent(60) { Keeper::Kafka } else { Keeper::Cursors };
-        let known = self.kafka_coordinator.filter(|number| keeper == Keeper::Kafka && self.servers[number].serves());
-        let finds = keeper == Keeper::Kafka && (known.is_none() || self.dice.percent(FIND_PERCENT));
+        let store = if self.dice.percent(60) { PositionStore::Kafka } else { PositionStore::Cursors };
+        let known =
+            self.kafka_coordinator.filter(|number| store == PositionStore::Kafka && self.servers[number].serves());
+        let finds = store == PositionStore::Kafka && (known.is_none() || self.dice.percent(FIND_PERCENT));
         let Some(number) = known.filter(|_| !finds).or_else(|| self.some_serving()) else {
             return Ok(self.idle("no server serves"));
         };
@@ -41,14 +42,14 @@ impl World {
         }
         self.requests += 1;
         let (bookmark, request, sets) =
-            (Bookmark { keeper, partition: target.key }, self.requests, self.dice.percent(50));
+            (Bookmark { store, partition: target.key }, self.requests, self.dice.percent(50));
         if sets {
             self.rules.bookmarks.on_sent(bookmark, request);
         }
         self.serve(number, |client| async move {
             let told = match sets {
-                true => set(&client, keeper, &target, request.cast_signed()).await.map(|()| BookmarkTold::Stored),
-                false => find(&client, keeper, &target).await.map(|found| BookmarkTold::Found(found.try_into().ok())),
+                true => set(&client, store, &target, request.cast_signed()).await.map(|()| BookmarkTold::Stored),
+                false => find(&client, store, &target).await.map(|found| BookmarkTold::Found(found.try_into().ok())),
             };
             told.into_iter().for_each(|told| client.say(Said::Bookmark { bookmark, request, told }));
         })?;
@@ -59,7 +60,7 @@ impl World {
         if self.excuses(Excuse::Namesake, self.is_ambiguous(bookmark.partition)) || self.has_given_up_positions() {
             return Ok(());
         }
-        self.count(if bookmark.keeper == Keeper::Kafka {
+        self.count(if bookmark.store == PositionStore::Kafka {
             "answers about Kafka's offsets"
         } else {
             "answers about cursors"
@@ -72,8 +73,8 @@ impl World {
     }
 }
 
-async fn set(client: &Client, keeper: Keeper, target: &Target, position: i64) -> Option<()> {
-    if keeper == Keeper::Kafka {
+async fn set(client: &Client, store: PositionStore, target: &Target, position: i64) -> Option<()> {
+    if store == PositionStore::Kafka {
         return client.commit_offset(NAME, target, position).await;
     }
     let (name, stream) = (name_of(target), Some(target.key.stream));
@@ -91,8 +92,8 @@ async fn set(client: &Client, keeper: Keeper, target: &Target, position: i64) ->
     client.broker.cursors().set_cursor(client.admit(set)).await.ok()
 }
 
-async fn find(client: &Client, keeper: Keeper, target: &Target) -> Option<i64> {
-    if keeper == Keeper::Kafka {
+async fn find(client: &Client, store: PositionStore, target: &Target) -> Option<i64> {
+    if store == PositionStore::Kafka {
         return client.fetch_offset(NAME, target).await;
     }
     let fetch = FetchCursor { name: name_of(target), reader: None, connection_id: None };

@@ -190,11 +190,11 @@ impl World {
         let Some(state) = self.state_of_any_server() else { return Ok(None) };
         let Some(cursors) = state.streams().get(CURSORS) else { return Ok(None) };
         let (AboutPosition::Fetch(FetchCursor { name, .. }) | AboutPosition::Set(SetCursor { name, .. })) = &about;
-        let keeper = cursors.partitions.get(name.kept_in(cursors.partitions.len()));
-        let keeper = keeper.and_then(|partition| partition.leader.as_ref()).map(server);
+        let coordinator = cursors.partitions.get(name.kept_in(cursors.partitions.len()));
+        let coordinator = coordinator.and_then(|partition| partition.leader.as_ref()).map(server);
         // A move that is passed on could arrive after the next one.
         let is_direct = matches!(question.what, What::Move { .. }) || self.dice.percent(60);
-        let number = if is_direct { keeper } else { self.some_serving() };
+        let number = if is_direct { coordinator } else { self.some_serving() };
         let Some(number) = number.filter(|number| self.servers.get(number).is_some_and(Server::serves)) else {
             return Ok(None);
         };

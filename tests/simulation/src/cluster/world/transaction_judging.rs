@@ -216,7 +216,7 @@ impl World {
             return Ok(());
         }
         self.count("positions of transactions");
-        // A keeper that cannot read a pending position takes its marker without an effect.
+        // A coordinator that cannot read a pending position takes its marker without an effect.
         let has_rotted = self.transacting.rotted.iter().any(|(_, key)| self.stream_of(*key) == CURSORS);
         let least = if self.excuses(Excuse::Rot, found < least && has_rotted) { 0 } else { least };
         self.rules.transactions.on_position(least, found)

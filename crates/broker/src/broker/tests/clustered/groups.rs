@@ -73,18 +73,18 @@ async fn every_server_sets_and_finds_every_cursor() {
             }
         }
         let inboxes = cluster.network.inboxes.lock().clone();
-        let mut keepers = 0;
+        let mut coordinators = 0;
         for inbox in inboxes.values() {
             let name = CursorName { cursor: "c".to_owned(), stream: "orders".to_owned(), partition };
             let request = FetchCursor { name, reader: None, connection_id: None };
-            let call = crate::calls::ForKeeper { request, known: None, timeout: Duration::ZERO };
+            let call = crate::calls::ForCoordinator { request, known: None, timeout: Duration::ZERO };
             let Some(Answer::FetchCursor(answer)) = inbox.answer(call.into()).await else { panic!("no answer") };
             match answer {
-                Ok(found) => keepers += i32::from(found.position == 2),
+                Ok(found) => coordinators += i32::from(found.position == 2),
                 Err(error) => assert!(matches!(error, CursorError::NotLeader { .. }), "{error}"),
             }
         }
-        assert_eq!(keepers, 1, "a request that was passed on is not passed on again");
+        assert_eq!(coordinators, 1, "a request that was passed on is not passed on again");
     }
     cluster.stop().await;
 }

@@ -11,7 +11,7 @@ use liftbridge_types::*;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::{Effects, Keeper, SharedTable};
+use crate::{CoordinatorRuntime, Effects, SharedTable};
 
 /// Counts its committed records.
 #[derive(Debug, Default)]
@@ -93,7 +93,7 @@ struct Kept {
     shard: Arc<Shard<Counter>>,
     has_lease: Arc<AtomicBool>,
     appended: tokio::sync::Mutex<mpsc::UnboundedReceiver<oneshot::Sender<PublishOutcome>>>,
-    _keeper: Keeper<Counter>,
+    _coordinator: CoordinatorRuntime<Counter>,
     _host: Arc<PartitionHost>,
 }
 
@@ -126,9 +126,9 @@ impl Kept {
         });
         let (sender, appended) = mpsc::unbounded_channel();
         let has_lease = Arc::new(AtomicBool::new(true));
-        let keeper = Keeper::new(&Arc::default(), |_, _| Counter::default());
-        let shard = keeper.shard(HeldLog { replica, has_lease: Arc::clone(&has_lease), appended: sender });
-        Self { shard, has_lease, appended: appended.into(), _keeper: keeper, _host: host }
+        let runtime = CoordinatorRuntime::new(&Arc::default(), |_, _| Counter::default());
+        let shard = runtime.shard(HeldLog { replica, has_lease: Arc::clone(&has_lease), appended: sender });
+        Self { shard, has_lease, appended: appended.into(), _coordinator: runtime, _host: host }
     }
 
     async fn add(&self, records: usize) -> Commit<'_> {
@@ -136,7 +136,7 @@ impl Kept {
         self.shard.apply(add).await.unwrap().1
     }
 
-    async fn committed(&self) -> Result<usize, KeeperError> {
+    async fn committed(&self) -> Result<usize, CoordinatorError> {
         let (count, commit) = self.shard.apply(|counter| counter.committed).await?;
         commit.skip().map(|()| count)
     }
@@ -170,12 +170,12 @@ async fn a_write_counts_as_refused_only_if_none_of_it_is_stored() {
     let kept = Kept::start();
     let commit = kept.add(1).await;
     kept.refuse_next().await;
-    assert_eq!(commit.wait().await, Err(KeeperError::Write(PublishError::DiskFull)));
+    assert_eq!(commit.wait().await, Err(CoordinatorError::Write(PublishError::DiskFull)));
 
     let commit = kept.add(2).await;
     kept.store_next().await;
     kept.refuse_next().await;
-    assert_eq!(commit.wait().await, Err(KeeperError::Late));
+    assert_eq!(commit.wait().await, Err(CoordinatorError::Late));
     assert_eq!(kept.committed().await, Ok(1));
 }
 
@@ -185,7 +185,7 @@ async fn a_stored_record_does_not_count_as_refused_when_the_lease_lapses() {
     let commit = kept.add(1).await;
     kept.store_next().await;
     kept.has_lease.store(false, Ordering::Relaxed);
-    assert_eq!(commit.wait().await, Err(KeeperError::Late));
+    assert_eq!(commit.wait().await, Err(CoordinatorError::Late));
 }
 
 #[tokio::test]
@@ -193,8 +193,8 @@ async fn a_machine_answers_nothing_without_the_lease_and_goes_on_with_it() {
     let kept = Kept::start();
     kept.shard.with(|counter| counter.note = "kept").await.unwrap();
     kept.has_lease.store(false, Ordering::Relaxed);
-    assert_eq!(kept.add(1).await.wait().await, Err(KeeperError::NotLeader));
-    assert_eq!(kept.committed().await, Err(KeeperError::NotLeader));
+    assert_eq!(kept.add(1).await.wait().await, Err(CoordinatorError::NotLeader));
+    assert_eq!(kept.committed().await, Err(CoordinatorError::NotLeader));
     kept.has_lease.store(true, Ordering::Relaxed);
     assert_eq!(kept.shard.with(|counter| counter.note).await, Ok("kept"));
     assert!(kept.appended.lock().await.is_empty());

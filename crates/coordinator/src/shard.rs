@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::keeper::{KeeperError, LedLog};
 use crate::machine::{Machine, Millis, Refused, Ticket};
+use crate::runtime::{CoordinatorError, LedLog};
 use crate::shared_tables::SharedTables;
 
 /// How long a request waits for its records to be committed.
@@ -31,11 +31,11 @@ enum Progress {
     /// It has all records before this offset.
     Followed(Offset),
     /// The machine is given up.
-    Over(KeeperError),
+    Over(CoordinatorError),
 }
 
 /// The outcome of one write. `None` until it is known.
-type Outcome = Option<Result<(), KeeperError>>;
+type Outcome = Option<Result<(), CoordinatorError>>;
 /// The last write that an answer depends on. `None` = it depends only on committed records.
 type Dependence = Option<watch::Receiver<Outcome>>;
 
@@ -93,21 +93,21 @@ impl Commit<'_> {
     /// Waits until the state that the request has seen and made is committed.
     ///
     /// # Errors
-    /// See [`KeeperError`].
-    pub async fn wait(mut self) -> Result<(), KeeperError> {
+    /// See [`CoordinatorError`].
+    pub async fn wait(mut self) -> Result<(), CoordinatorError> {
         let Some(write) = &mut self.dependence else { return self.skip() };
         let outcome = timeout(COMMIT_TIMEOUT, write.wait_for(Option::is_some)).await;
-        outcome.ok().and_then(|outcome| outcome.ok()?.clone()).unwrap_or(Err(KeeperError::Late))?;
+        outcome.ok().and_then(|outcome| outcome.ok()?.clone()).unwrap_or(Err(CoordinatorError::Late))?;
         // The records are stored, so the client must not hear `NotLeader`.
-        self.skip().map_err(|_| KeeperError::Late)
+        self.skip().map_err(|_| CoordinatorError::Late)
     }
 
     /// Does not wait, because the result depends only on committed records.
     ///
     /// # Errors
     /// Without its lease, this server may have been replaced, and its state may be outdated.
-    pub fn skip(self) -> Result<(), KeeperError> {
-        if self.log.is_led() { Ok(()) } else { Err(KeeperError::NotLeader) }
+    pub fn skip(self) -> Result<(), CoordinatorError> {
+        if self.log.is_led() { Ok(()) } else { Err(CoordinatorError::NotLeader) }
     }
 }
 
@@ -127,8 +127,8 @@ impl<M: Machine> Shard<M> {
     /// Makes a request. Returns its result when the state that it has seen and made is committed.
     ///
     /// # Errors
-    /// See [`KeeperError`].
-    pub async fn with<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<T, KeeperError> {
+    /// See [`CoordinatorError`].
+    pub async fn with<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<T, CoordinatorError> {
         let (result, commit) = self.apply(request).await?;
         commit.wait().await.map(|()| result)
     }
@@ -136,8 +136,8 @@ impl<M: Machine> Shard<M> {
     /// Like [`Self::with`], for a request whose answer goes to a ticket.
     ///
     /// # Errors
-    /// See [`KeeperError`].
-    pub async fn deferred(&self, request: impl FnOnce(&mut M, Ticket)) -> Result<M::Answer, KeeperError> {
+    /// See [`CoordinatorError`].
+    pub async fn deferred(&self, request: impl FnOnce(&mut M, Ticket)) -> Result<M::Answer, CoordinatorError> {
         let (answer, commit) = self.apply_deferred(request).await?;
         commit.wait().await.map(|()| answer)
     }
@@ -145,11 +145,11 @@ impl<M: Machine> Shard<M> {
     /// Like [`Self::apply`], for a request whose answer goes to a ticket.
     ///
     /// # Errors
-    /// See [`KeeperError`].
+    /// See [`CoordinatorError`].
     pub async fn apply_deferred(
         &self,
         request: impl FnOnce(&mut M, Ticket),
-    ) -> Result<(M::Answer, Commit<'_>), KeeperError> {
+    ) -> Result<(M::Answer, Commit<'_>), CoordinatorError> {
         let (sender, answer) = oneshot::channel();
         let applied = self.apply_to_loaded(|loaded| {
             loaded.last_ticket += 1;
@@ -157,27 +157,27 @@ impl<M: Machine> Shard<M> {
             request(&mut loaded.machine, loaded.last_ticket);
         });
         drop(applied.await?);
-        let (answer, dependence) = answer.await.map_err(|_| KeeperError::NotLeader)?;
+        let (answer, dependence) = answer.await.map_err(|_| CoordinatorError::NotLeader)?;
         Ok((answer, Commit { log: &*self.log, dependence }))
     }
 
     /// Makes a request, and leaves it to the caller whether the result has to wait.
     ///
     /// # Errors
-    /// See [`KeeperError`]. The machine has not seen the request.
-    pub async fn apply<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<(T, Commit<'_>), KeeperError> {
+    /// See [`CoordinatorError`]. The machine has not seen the request.
+    pub async fn apply<T>(&self, request: impl FnOnce(&mut M) -> T) -> Result<(T, Commit<'_>), CoordinatorError> {
         self.apply_to_loaded(|loaded| request(&mut loaded.machine)).await
     }
 
     async fn apply_to_loaded<T>(
         &self,
         request: impl FnOnce(&mut Loaded<M>) -> T,
-    ) -> Result<(T, Commit<'_>), KeeperError> {
+    ) -> Result<(T, Commit<'_>), CoordinatorError> {
         self.until_followed(self.end_to_follow()).await?;
         let mut loaded = self.loaded.lock();
-        let loaded = loaded.as_mut().ok_or(KeeperError::NotLeader)?;
+        let loaded = loaded.as_mut().ok_or(CoordinatorError::NotLeader)?;
         if loaded.machine.effects().records.len() >= WAITING_RECORDS_MAX {
-            return Err(KeeperError::Late);
+            return Err(CoordinatorError::Late);
         }
         let deadline = loaded.machine.deadline().unwrap_or(Millis::MAX);
         loaded.machine.pass_time(self.now());
@@ -196,7 +196,7 @@ impl<M: Machine> Shard<M> {
         if M::FOLLOWS_LOG { self.log.replica().readable_end(Isolation::ReadCommitted) } else { Offset::ZERO }
     }
 
-    async fn until_followed(&self, end: Offset) -> Result<(), KeeperError> {
+    async fn until_followed(&self, end: Offset) -> Result<(), CoordinatorError> {
         if matches!(*self.progress.borrow(), Progress::Followed(followed) if followed >= end) {
             return Ok(());
         }
@@ -207,7 +207,7 @@ impl<M: Machine> Shard<M> {
         };
         let mut progress = self.progress.subscribe();
         let decided =
-            timeout(M::LOAD_TIMEOUT, progress.wait_for(is_decided)).await.map_err(|_| KeeperError::Loading)?;
+            timeout(M::LOAD_TIMEOUT, progress.wait_for(is_decided)).await.map_err(|_| CoordinatorError::Loading)?;
         match decided.as_deref() {
             Ok(Progress::Over(error)) => Err(error.clone()),
             _ => Ok(()),

@@ -54,14 +54,15 @@ pub trait Machine: Debug + Send + 'static {
         None
     }
 
-    /// What the keeper has to do for it.
+    /// What the coordinator runtime has to do for it.
     fn effects(&mut self) -> &mut Effects<Self::Answer>;
 
     /// All its records are committed, except those that are still among its effects.
     fn on_committed(&mut self) {}
 
     /// Some of its records were refused or the lease has lapsed, and the later records are dropped. It goes back to
-    /// what it has replayed, if it can. Otherwise the keeper loads a new machine, and answers nothing meanwhile.
+    /// what it has replayed, if it can. Otherwise the coordinator runtime loads a new machine, and answers nothing
+    /// meanwhile.
     fn rewind(&mut self) -> bool {
         false
     }
@@ -70,7 +71,7 @@ pub trait Machine: Debug + Send + 'static {
     fn table_use(&self) -> TableUse;
 }
 
-/// What a machine asks of its keeper.
+/// What a machine asks of its coordinator runtime.
 #[derive(Debug)]
 pub struct Effects<A> {
     /// To be appended, in this order.

@@ -15,8 +15,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 
 use super::{Loaded, Progress, Shard};
-use crate::keeper::KeeperError;
 use crate::machine::{Machine, Millis};
+use crate::runtime::CoordinatorError;
 
 /// The pause before a machine is loaded again after a failure. On a full disk, every write fails.
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
@@ -38,7 +38,8 @@ impl<M: Machine> Shard<M> {
         let Err(failure) = async { self.serve(self.load(make(self.now())).await?).await }.await;
         self.progress.send_replace(Progress::Over(failure.clone()));
         if let Some(loaded) = self.loaded.lock().take() {
-            let unknown = if matches!(failure, KeeperError::Write(_)) { failure.clone() } else { KeeperError::Late };
+            let unknown =
+                if matches!(failure, CoordinatorError::Write(_)) { failure.clone() } else { CoordinatorError::Late };
             loaded.writing.inspect(|writing| drop(writing.send_replace(Some(Err(unknown)))));
             loaded.next_write.send_replace(Some(Err(failure.clone())));
         }
@@ -50,7 +51,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Returns the offset after the last record that the machine has.
-    async fn load(&self, mut machine: M) -> Result<Offset, KeeperError> {
+    async fn load(&self, mut machine: M) -> Result<Offset, CoordinatorError> {
         let end = self.until_committed().await?;
         self.read(Offset::ZERO, end, |found| self.take_in(&mut machine, found)).await?;
         machine.begin(self.now());
@@ -62,14 +63,14 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Waits until everything is committed that the log had when this server began to lead it.
-    async fn until_committed(&self) -> Result<Offset, KeeperError> {
+    async fn until_committed(&self) -> Result<Offset, CoordinatorError> {
         let (replica, mut inherited_end) = (self.log.replica(), None);
         loop {
             let changed = pin!(replica.published_state().changed());
             let seen = replica.published_state().seen();
             match seen.state {
-                _ if !self.log.is_led() => return Err(KeeperError::NotLeader),
-                RunState::Offline { reason } => return Err(KeeperError::Unreadable(reason)),
+                _ if !self.log.is_led() => return Err(CoordinatorError::NotLeader),
+                RunState::Offline { reason } => return Err(CoordinatorError::Unreadable(reason)),
                 RunState::Open if seen.leads && seen.high_watermark >= *inherited_end.get_or_insert(seen.log_end) => {
                     return Ok(replica.readable_end(Isolation::ReadCommitted));
                 }
@@ -78,15 +79,15 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    async fn serve(&self, mut followed: Offset) -> Result<Infallible, KeeperError> {
+    async fn serve(&self, mut followed: Offset) -> Result<Infallible, CoordinatorError> {
         loop {
             let changed = pin!(self.log.replica().published_state().changed());
             if !self.log.lasts() {
-                return Err(KeeperError::NotLeader);
+                return Err(CoordinatorError::NotLeader);
             }
             if !self.log.is_led() {
                 // The lease may return. A new machine would have to read the log, and would lack what is in no record.
-                self.change(|loaded| loaded.rewind(KeeperError::NotLeader))?;
+                self.change(|loaded| loaded.rewind(CoordinatorError::NotLeader))?;
                 followed = self.follow(followed).await?;
                 self.until_news(changed, Some(self.now() + LEASE_POLL)).await;
                 continue;
@@ -123,7 +124,11 @@ impl<M: Machine> Shard<M> {
 
     /// Follows the log until a write has ended. A write is committed in parts, and requests wait until the machine has
     /// each part that is.
-    async fn follow_during<T>(&self, write: impl Future<Output = T>, followed: &mut Offset) -> Result<T, KeeperError> {
+    async fn follow_during<T>(
+        &self,
+        write: impl Future<Output = T>,
+        followed: &mut Offset,
+    ) -> Result<T, CoordinatorError> {
         let mut write = pin!(write);
         let written = loop {
             let changed = pin!(self.log.replica().published_state().changed());
@@ -141,7 +146,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Waits for every outcome, even after a refusal: no machine may be loaded while records are on their way.
-    async fn write(&self, records: Vec<Message>) -> Result<(), KeeperError> {
+    async fn write(&self, records: Vec<Message>) -> Result<(), CoordinatorError> {
         if M::NEEDS_ORDER {
             return self.write_in_order(records).await;
         }
@@ -156,13 +161,13 @@ impl<M: Machine> Shard<M> {
         match failure {
             None => Ok(()),
             // All requests of a write get one outcome, and the refusal is not true for all of them.
-            Some(refusal) if has_stored && !refusal.may_be_stored() => Err(KeeperError::Late),
-            Some(refusal) => Err(KeeperError::Write(refusal)),
+            Some(refusal) if has_stored && !refusal.may_be_stored() => Err(CoordinatorError::Late),
+            Some(refusal) => Err(CoordinatorError::Write(refusal)),
         }
     }
 
     /// Nearly every write fits into one atomic batch. Each further one waits for the commit of the one before.
-    async fn write_in_order(&self, records: Vec<Message>) -> Result<(), KeeperError> {
+    async fn write_in_order(&self, records: Vec<Message>) -> Result<(), CoordinatorError> {
         let (mut records, mut has_stored) = (records.into_iter().peekable(), false);
         while let Some(first) = records.next() {
             let (mut bytes, mut batch) = (first.payload_bytes(), vec![first]);
@@ -174,15 +179,15 @@ impl<M: Machine> Shard<M> {
             }
             match self.log.append_together(batch).await {
                 Ok(()) => has_stored = true,
-                Err(_) if has_stored => return Err(KeeperError::Late),
-                Err(refusal) => return Err(KeeperError::Write(refusal)),
+                Err(_) if has_stored => return Err(CoordinatorError::Late),
+                Err(refusal) => return Err(CoordinatorError::Write(refusal)),
             }
         }
         Ok(())
     }
 
     /// Gives the machine the records that were committed from `start` on. Returns their end.
-    async fn follow(&self, start: Offset) -> Result<Offset, KeeperError> {
+    async fn follow(&self, start: Offset) -> Result<Offset, CoordinatorError> {
         let end = self.end_to_follow();
         if end <= start {
             return Ok(start);
@@ -192,11 +197,16 @@ impl<M: Machine> Shard<M> {
         Ok(end)
     }
 
-    async fn read(&self, mut start: Offset, end: Offset, mut take: impl FnMut(Found<'_>)) -> Result<(), KeeperError> {
+    async fn read(
+        &self,
+        mut start: Offset,
+        end: Offset,
+        mut take: impl FnMut(Found<'_>),
+    ) -> Result<(), CoordinatorError> {
         let replica = self.log.replica();
         let unreadable = |reason: String| match self.log.is_led() {
-            true => KeeperError::Unreadable(reason),
-            false => KeeperError::NotLeader,
+            true => CoordinatorError::Unreadable(reason),
+            false => CoordinatorError::NotLeader,
         };
         while start < end {
             let (first, last) =
@@ -257,10 +267,10 @@ impl<M: Machine> Loaded<M> {
     ///
     /// # Errors
     /// When the machine may differ from its log.
-    fn end_write(&mut self, written: Result<(), KeeperError>) -> Result<(), KeeperError> {
+    fn end_write(&mut self, written: Result<(), CoordinatorError>) -> Result<(), CoordinatorError> {
         match &written {
             Ok(()) => self.machine.on_committed(),
-            Err(KeeperError::Write(refusal)) if refusal.may_be_stored() => return written,
+            Err(CoordinatorError::Write(refusal)) if refusal.may_be_stored() => return written,
             // The later records were made on top of the refused ones.
             Err(failure) => self.rewind(failure.clone())?,
         }
@@ -274,7 +284,7 @@ impl<M: Machine> Loaded<M> {
     ///
     /// # Errors
     /// When the machine cannot go back.
-    fn rewind(&mut self, failure: KeeperError) -> Result<(), KeeperError> {
+    fn rewind(&mut self, failure: CoordinatorError) -> Result<(), CoordinatorError> {
         if !self.machine.rewind() {
             // The records stay, so that a request depends on them until the machine is unloaded.
             return Err(failure);

@@ -20,7 +20,7 @@ const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The state of the groups that this broker coordinates. It has no clock: `now` is counted from any fixed moment.
 #[derive(Debug)]
-pub(crate) struct Coordinator {
+pub(crate) struct MemberSessions {
     me: BrokerId,
     interval: Duration,
     liveness: Mutex<Liveness>,
@@ -38,7 +38,7 @@ struct LeftOut {
     partitions: BTreeSet<(StreamId, PartitionId)>,
 }
 
-impl Coordinator {
+impl MemberSessions {
     /// The coordinator of a broker without groups. Consumers may be silent for `consumer_timeout`.
     pub(crate) fn new(me: BrokerId, consumer_timeout: Duration) -> Self {
         let interval = (consumer_timeout / LOOKS_PER_TIMEOUT).clamp(LOOK_INTERVAL_MIN, LOOK_INTERVAL_MAX);

@@ -1,7 +1,7 @@
 //! State on a log. A [`Machine`] is a table without clock, socket or randomness, whose records are in one partition of
-//! an internal stream. A [`Keeper`] runs one machine for each such partition that this server leads.
+//! an internal stream. A [`CoordinatorRuntime`] runs one machine for each such partition that this server leads.
 //!
-//! The keeper does all that is the same for every kind of state:
+//! The coordinator runtime does all that is the same for every kind of state:
 //!
 //! - **Loading.** A new leader has every committed record, but may not know yet that it is committed. So nothing is
 //!   answered before the log is committed and read up to the end that it had when the leadership began.
@@ -13,12 +13,12 @@
 //!   was committed before it.
 //! - **Damage,** failed writes, timers, and telling operators of a full table.
 
-mod keeper;
 mod machine;
+mod runtime;
 mod shard;
 mod shared_tables;
 
-pub use keeper::{Keeper, KeeperError, LedLog};
 pub use machine::{Effects, Machine, Millis, Refused, Ticket};
+pub use runtime::{CoordinatorError, CoordinatorRuntime, LedLog};
 pub use shard::{Commit, Shard};
 pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};

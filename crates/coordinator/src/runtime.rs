@@ -47,7 +47,7 @@ pub trait LedLog: Debug + Send + Sync + 'static {
 /// Why a request has no answer. After `Loading` and `NotLeader`, none of its records is stored, unless the request
 /// was [deferred](Shard::deferred).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum KeeperError {
+pub enum CoordinatorError {
     /// Another server leads the partition, or may lead it.
     #[error("this server does not lead the partition")]
     NotLeader,
@@ -68,7 +68,7 @@ pub enum KeeperError {
 struct Running<M: Machine> {
     shard: Arc<Shard<M>>,
     task: AbortOnDropHandle<()>,
-    /// See [`Keeper::run_beside`].
+    /// See [`CoordinatorRuntime::run_beside`].
     beside: Option<AbortOnDropHandle<()>>,
 }
 
@@ -76,19 +76,19 @@ type Shards<M> = Mutex<BTreeMap<PartitionId, Running<M>>>;
 type Make<M> = dyn Fn(PartitionId, Millis) -> M + Send + Sync;
 
 /// Runs the machines of one kind. Dropping it ends them.
-pub struct Keeper<M: Machine> {
+pub struct CoordinatorRuntime<M: Machine> {
     shards: Arc<Shards<M>>,
     make: Arc<Make<M>>,
     tables: Arc<SharedTables>,
 }
 
-impl<M: Machine> Keeper<M> {
+impl<M: Machine> CoordinatorRuntime<M> {
     /// `make` makes the machine of a partition without records.
     pub fn new(tables: &Arc<SharedTables>, make: impl Fn(PartitionId, Millis) -> M + Send + Sync + 'static) -> Self {
-        let keeper = Self { shards: Arc::default(), make: Arc::new(make), tables: Arc::clone(tables) };
-        let watched = Arc::downgrade(&keeper.shards);
+        let runtime = Self { shards: Arc::default(), make: Arc::new(make), tables: Arc::clone(tables) };
+        let watched = Arc::downgrade(&runtime.shards);
         tables.watch(M::TABLE, move || watched.upgrade().map(|shards| table_uses(&shards)).unwrap_or_default());
-        keeper
+        runtime
     }
 
     /// How full the table of each loaded machine is.
@@ -150,8 +150,8 @@ fn look_at<M: Machine, T>(shards: &Shards<M>, look: impl Fn(&M) -> T) -> BTreeMa
     shards.iter().filter_map(|(id, shard)| Some((*id, shard.look(&look)?))).collect()
 }
 
-impl<M: Machine> Debug for Keeper<M> {
+impl<M: Machine> Debug for CoordinatorRuntime<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keeper").field("table", &M::TABLE.label).finish_non_exhaustive()
+        f.debug_struct("CoordinatorRuntime").field("table", &M::TABLE.label).finish_non_exhaustive()
     }
 }

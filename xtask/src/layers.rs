@@ -51,7 +51,7 @@ fn wrong_arrows(layers: &[Layer], packages: &[Package]) -> Vec<String> {
         for dependency in &package.dependencies {
             let place_of = |name: &str| layers.iter().position(|layer| layer.name == name);
             let target = place_of(&dependency.name);
-            let place = Place { is_ours: target.is_some(), is_below: target < place_of(layer.name) };
+            let place = Rank { is_ours: target.is_some(), is_below: target < place_of(layer.name) };
             wrong.extend(objection(layer, dependency, place));
         }
     }
@@ -64,15 +64,15 @@ fn wrong_arrows(layers: &[Layer], packages: &[Package]) -> Vec<String> {
 }
 
 /// The position of a dependency in the table.
-struct Place {
+struct Rank {
     is_ours: bool,
     is_below: bool,
 }
 
 /// The problem with one dependency, if there is one. Tests may depend on every crate below their own, because tests
 /// are not part of the programs.
-fn objection(layer: &Layer, dependency: &Dependency, place: Place) -> Option<String> {
-    let Place { is_ours: ours, is_below } = place;
+fn objection(layer: &Layer, dependency: &Dependency, place: Rank) -> Option<String> {
+    let Rank { is_ours: ours, is_below } = place;
     let (from, to) = (layer.name, dependency.name.as_str());
     let for_tests = dependency.kind.as_deref() == Some("dev");
     if !ours {

@@ -12,7 +12,7 @@ use crate::event::LINE_BYTES_MAX;
 const CHUNK_BYTES_MAX: usize = 16 * LINE_BYTES_MAX;
 
 #[derive(Debug)]
-struct Place {
+struct FileCursor {
     first_seq: u64,
     path: PathBuf,
     /// It stays open, so that the rest of a deleted file is still read.
@@ -25,7 +25,7 @@ struct Place {
 pub struct Reader {
     directory: PathBuf,
     next_seq: u64,
-    place: Option<Place>,
+    place: Option<FileCursor>,
 }
 
 impl Reader {
@@ -54,7 +54,7 @@ impl Reader {
             match next.filter(|(first_seq, _)| *first_seq <= last_seq) {
                 Some((first_seq, path)) => {
                     let file = File::open(path).map_err(FileError::of("open", path))?;
-                    self.place = Some(Place { first_seq: *first_seq, path: path.clone(), file, file_position: 0 });
+                    self.place = Some(FileCursor { first_seq: *first_seq, path: path.clone(), file, file_position: 0 });
                 }
                 None => break,
             }
@@ -96,7 +96,7 @@ impl Reader {
     }
 }
 
-impl Place {
+impl FileCursor {
     /// The file that has taken its name, as after an editor has saved it. The server continues in that one.
     fn replacement(&self) -> Option<File> {
         let (named, held) = (std::fs::metadata(&self.path).ok()?, self.file.metadata().ok()?);

@@ -10,14 +10,14 @@ use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::BrokerId;
 use thiserror::Error;
 
-use crate::access_follower::{AccessFollower, AccessStanding};
+use crate::access_follower::{AccessFollower, AccessStatus};
 use crate::broker::AccessCalls;
 use crate::errors::{LevelNotReached, NotAgreed};
 use crate::node::Node;
-use crate::peers::calls::{ACCESS_TIMEOUT, AskStanding};
+use crate::peers::calls::{ACCESS_TIMEOUT, AskAccessStatus};
 
 /// How long a question about the servers waits for each of them.
-const STANDING_TIMEOUT: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The rules, users or quotas were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -61,13 +61,14 @@ impl Node {
     }
 
     /// What this server decides by, as soon as it uses this version, or after [`ACCESS_TIMEOUT`].
-    pub(crate) async fn access_standing(&self, version_min: u64) -> AccessStanding {
+    pub(crate) async fn access_status(&self, version_min: u64) -> AccessStatus {
         let mut told = self.access.version.subscribe();
         // After the time, the answer shows the older version.
         let _ = tokio::time::timeout(ACCESS_TIMEOUT, told.wait_for(|version| *version >= version_min)).await;
-        self.access
-            .follower()
-            .map_or_else(|| AccessStanding { version: *told.borrow(), ..AccessStanding::default() }, |it| it.standing())
+        self.access.follower().map_or_else(
+            || AccessStatus { version: *told.borrow(), ..AccessStatus::default() },
+            |it| it.access_status(),
+        )
     }
 }
 
@@ -111,20 +112,20 @@ impl AccessCalls<'_> {
     /// The servers that do not confirm within [`ACCESS_TIMEOUT`] that they use this version. Fenced servers are asked,
     /// too: they may still serve clients.
     pub async fn servers_behind(self, version: u64) -> Vec<BrokerId> {
-        let standings = self.ask_servers(version, ACCESS_TIMEOUT).await.into_iter();
-        standings.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
+        let statuses = self.ask_servers(version, ACCESS_TIMEOUT).await.into_iter();
+        statuses.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
     }
 
     /// What each server decides by. `None` for a server that does not answer.
-    pub async fn access_standings(self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStanding>)> {
-        self.ask_servers(0, STANDING_TIMEOUT).await
+    pub async fn access_statuses(self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStatus>)> {
+        self.ask_servers(0, STATUS_TIMEOUT).await
     }
 
-    async fn ask_servers(self, version_min: u64, timeout: Duration) -> Vec<(BrokerId, Option<AccessStanding>)> {
+    async fn ask_servers(self, version_min: u64, timeout: Duration) -> Vec<(BrokerId, Option<AccessStatus>)> {
         let (node, end) = (&self.node, self.broker.end_of(timeout));
         let ids: Vec<BrokerId> = node.member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
         let ask = async |id: BrokerId| {
-            let answer = async { node.member.ask(&id, AskStanding { version_min }).await.ok() };
+            let answer = async { node.member.ask(&id, AskAccessStatus { version_min }).await.ok() };
             let answer = tokio::time::timeout_at(end, answer).await.ok().flatten();
             (id, answer)
         };

@@ -16,7 +16,7 @@ pub trait AccessFollower: Send + Sync {
     fn on_state(&self, state: Arc<AccessState>);
 
     /// What the server decides by.
-    fn standing(&self) -> AccessStanding;
+    fn access_status(&self) -> AccessStatus;
 
     /// Whether a client may read the schemas of a subject now.
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;
@@ -45,7 +45,7 @@ pub trait Principal: Send + Sync {
 
 /// What a server decides by.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AccessStanding {
+pub struct AccessStatus {
     /// The version of the agreed state that it uses.
     pub version: u64,
     /// The hash of its policy files, if it decides by those.

@@ -1,4 +1,4 @@
-//! This server as a cluster member: agreement on metadata, its standing, links to other servers.
+//! This server as a cluster member: agreement on metadata, its role, links to other servers.
 
 mod agreement;
 mod call_timeout;

@@ -6,4 +6,4 @@ mod readers;
 
 pub(crate) use member_sessions::MemberSessions;
 pub(crate) use readers::lost;
-pub(crate) use readers::{GroupReaders, ReaderPlace};
+pub(crate) use readers::{GroupReaders, ReaderPermit};

@@ -101,7 +101,7 @@ impl PeerInbox for Inbox {
                     node.member_sessions.hear_of_unread(unread);
                     Answer::Unread(())
                 }
-                Call::Standing(it) => Answer::Standing(node.access_standing(it.version_min).await),
+                Call::AccessStatus(it) => Answer::AccessStatus(node.access_status(it.version_min).await),
                 Call::Report(it) => Answer::Report(Some(Box::new(broker.admin().report(it).await))),
                 Call::Committed(it) => Answer::Committed(node.led_committed(it.0).await),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
@@ -109,7 +109,7 @@ impl PeerInbox for Inbox {
                 Call::OpenName(it) => Answer::OpenName(transactions.open_here(it).await),
                 Call::JoinTransaction(it) => Answer::JoinTransaction(transactions.join_here(it).await),
                 Call::EndTransaction(it) => Answer::EndTransaction(transactions.end_here(it).await),
-                Call::TransactionStanding(it) => Answer::TransactionStanding(transactions.standing_here(it).await),
+                Call::TransactionOutcome(it) => Answer::TransactionOutcome(transactions.outcome_here(it).await),
                 Call::ListNames(it) => Answer::ListNames(transactions.list_here(it).await),
                 Call::ChangeName(it) => Answer::ChangeName(transactions.change_here(it).await),
                 Call::Prepare(it) => Answer::Prepare(transactions.prepare_here(it).await),

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
 //! | `peers`, `audience`, `link_service` | the ports to other servers, to subscribers that are not streams, and to links |
-//! | `cluster` | agreement on the metadata, and this server's standing in the cluster |
+//! | `cluster` | agreement on the metadata, and this server's role in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
@@ -74,7 +74,7 @@ pub mod testing;
 mod transactions;
 
 pub use access::ChangeAccessError;
-pub use access_follower::{AccessFollower, AccessStanding, Principal};
+pub use access_follower::{AccessFollower, AccessStatus, Principal};
 pub use admin::{
     AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower,
     ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription,
@@ -105,7 +105,7 @@ pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
-    ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPlace, InTransaction, InvalidCursorName,
+    ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPartition, InTransaction, InvalidCursorName,
     PartitionExtent, PositionCorrection, SetCursor,
 };
 pub use liftbridge_groups::kafka::{
@@ -137,7 +137,7 @@ pub use publish::{
     SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use queues::{
-    BlockedQueue, CopyRight, DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, GiveQueue,
+    BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, FoundLetter, GiveQueue,
     PutQueue, QueueMember, QueuePartition, QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX,
     SeekQueue, SeekTo, SettleResult, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, Writes,
     named_streams, rights_for_copies, targets_of,

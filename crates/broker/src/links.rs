@@ -59,7 +59,7 @@ impl LinkCalls<'_> {
 
     /// Whether this server is the controller.
     pub fn is_controller(self) -> bool {
-        self.node.member.standing.borrow().part == Part::Controller
+        self.node.member.raft_status.borrow().part == Part::Controller
     }
 
     /// The time of this server.

@@ -28,14 +28,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
-use liftbridge_queues::{Place, QueueError, StateId, failed_stream};
+use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
 
 pub use changing::{PutQueue, QueuePlan, RemoveQueue, StreamsChange, Writes};
 pub use describing::{DescribedQueue, QueuePartition};
 pub use member::QueueMember;
 pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};
-pub use replaying::{DeadLetterFilter, DeadLetterPlace, DeadLetters, FoundLetter, ReadDeadLetters, Replay};
+pub use replaying::{DeadLetterCursor, DeadLetterFilter, DeadLetters, FoundLetter, ReadDeadLetters, Replay};
 pub use seeking::{SeekQueue, SeekTo};
 pub(crate) use storing::keep_states;
 pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
@@ -114,7 +114,7 @@ impl QueueCalls<'_> {
         for (name, queued) in sources(queue) {
             let Some(stream) = self.node.replicas.streams.get(name) else { continue };
             all.extend(stream.partitions.iter().map(|partition| {
-                let place = Place { stream: stream.id, partition: partition.route().partition };
+                let place = StreamPartition { stream: stream.id, partition: partition.route().partition };
                 Queued {
                     id: StateId { queue: queue.id, generation: queued.generation, place },
                     stream: Arc::clone(&stream),
@@ -135,7 +135,7 @@ impl QueueCalls<'_> {
         leaders
     }
 
-    fn leader_of(self, place: Place) -> Result<BrokerId, QueueError> {
+    fn leader_of(self, place: StreamPartition) -> Result<BrokerId, QueueError> {
         let leader =
             self.node.replicas.streams.get_by_id(place.stream).and_then(|it| it.partition(place.partition)?.leader());
         leader.ok_or_else(|| QueueError::unavailable(format_args!("partition {} has no leader", place.partition)))

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_groups::cursors::GroupPlace;
+use liftbridge_groups::cursors::GroupPartition;
 use liftbridge_groups::view::MemberView;
 use liftbridge_metadata_raft::RaftProgress;
 use liftbridge_partition::PartitionStatus;
@@ -110,7 +110,7 @@ pub struct KeptGroup {
     /// The members of that group.
     pub members: Vec<MemberView>,
     /// The partitions in which the group has a position.
-    pub places: Vec<GroupPlace>,
+    pub places: Vec<GroupPartition>,
 }
 
 /// A setting as the running server has it.

@@ -60,7 +60,7 @@ impl Probe {
 
     /// Whether it takes itself for the controller.
     pub fn controls(&self) -> bool {
-        self.0.member.standing.borrow().part == Part::Controller
+        self.0.member.raft_status.borrow().part == Part::Controller
     }
 
     /// Its incarnation; `None` until the cluster has registered it.

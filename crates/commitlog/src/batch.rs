@@ -25,7 +25,7 @@ use liftbridge_types::{Codec, Offset};
 use thiserror::Error;
 
 pub use builder::BatchBuilder;
-pub(crate) use builder::Standing;
+pub(crate) use builder::Watermarks;
 pub use encoded::{
     Content, EncodedBatch, EncodedBatchError, EncodedBatchRules, KafkaRules, MergeWriter, merged_offset,
 };

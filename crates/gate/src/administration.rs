@@ -15,8 +15,8 @@ use crate::accounts::AppliedLimit;
 use crate::caller::Caller;
 use crate::denials::Denial;
 use crate::needs::Need;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::standing::Standing;
 
 /// How much of a list one audit record takes. The audit log would cut a longer text, and no rule may be missing.
 const PART_BYTES_MAX: usize = 2000;
@@ -84,7 +84,7 @@ impl Caller {
     }
 
     async fn commit(&self, broker: &Broker, call: &'static str, change: AccessChange) -> Result<Changed, AccessError> {
-        let (before, mut afters) = describe(&change, &self.standing().view.state);
+        let (before, mut afters) = describe(&change, &self.permissions().view.state);
         let mut record = self.begin_record(call, Resource::CLUSTER);
         (record.before, record.after) = (before, afters.pop().unwrap_or_default());
         let committed = match self.check_change(broker, &change) {
@@ -106,7 +106,7 @@ impl Caller {
     }
 
     fn check_change(&self, broker: &Broker, change: &AccessChange) -> Result<(), AccessError> {
-        let (gate, standing) = (self.gate(), self.standing());
+        let (gate, permissions) = (self.gate(), self.permissions());
         let manages = |rule: &Rule| rule.reaches(Resource::CLUSTER) && rule.actions.includes(Action::ManageAccess);
         match change {
             // Until its registration, this server may lack changes that have taken the caller's right.
@@ -114,15 +114,16 @@ impl Caller {
                 Err(Refusal::Unavailable(broker.ready().err().unwrap_or_default()).into())
             }
             AccessChange::PutUser { name, .. } | AccessChange::RemoveUser(name)
-                if (standing.view.mode == AccessMode::Enforce || standing.view.state.users.contains_key(name))
-                    && !standing.is_superuser
+                if (permissions.view.mode == AccessMode::Enforce
+                    || permissions.view.state.users.contains_key(name))
+                    && !permissions.is_superuser
                     && gate.is_superuser(&Identity::new(Source::Agreed, name)) =>
             {
                 Err(Refusal::NoSuperuser("change a superuser").into())
             }
             AccessChange::SetMode(AccessMode::Enforce)
                 if gate.config.superusers.is_empty()
-                    && !standing.view.state.rules.iter().any(|it| !it.denies && manages(it)) =>
+                    && !permissions.view.state.rules.iter().any(|it| !it.denies && manages(it)) =>
             {
                 Err(AccessError::NoAdministrator)
             }
@@ -154,10 +155,13 @@ impl Caller {
     /// # Errors
     /// When the client is not logged in.
     pub fn visible_rules(&self) -> Result<(u64, Vec<Rule>), Refusal> {
-        let (standing, sees_all) = (self.standing(), self.ask_about_itself()?);
-        let state = &standing.view.state;
-        let rules =
-            if sees_all { state.rules.iter().cloned().collect() } else { standing.rights.rules().cloned().collect() };
+        let (permissions, sees_all) = (self.permissions(), self.ask_about_itself()?);
+        let state = &permissions.view.state;
+        let rules = if sees_all {
+            state.rules.iter().cloned().collect()
+        } else {
+            permissions.rights.rules().cloned().collect()
+        };
         Ok((state.version, rules))
     }
 
@@ -175,21 +179,21 @@ impl Caller {
         let other = other.filter(|other| other.name != self.identity().name || !other.groups.is_empty());
         let sees_all = if other.is_some() { self.ask(VIEW).map(|_| true)? } else { self.ask_about_itself()? };
         let (view, identity) = (self.gate().view(), other.unwrap_or_else(|| self.identity().clone()));
-        let standing = Standing::new(self.gate(), Arc::clone(&view), identity);
-        let is_by_rules = view.file.is_none() && !standing.is_superuser;
+        let permissions = Permissions::new(self.gate(), Arc::clone(&view), identity);
+        let is_by_rules = view.file.is_none() && !permissions.is_superuser;
         let notes = [
-            (standing.is_superuser, "the client is a superuser on this server".to_owned()),
+            (permissions.is_superuser, "the client is a superuser on this server".to_owned()),
             (view.file.is_some(), "this server decides by its Casbin files, not by the agreed rules".to_owned()),
             (view.mode != AccessMode::Enforce, format!("the mode is `{}`, so nothing is refused", view.mode.name())),
         ];
         let mut notes = Vec::from_iter(notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)));
         if sees_all && is_by_rules {
-            notes.extend(self.gate().ways_by_subject(&standing, need));
-            notes.extend(self.gate().ways_by_queue(&standing, need));
-            notes.extend(self.gate().ways_by_schema_check(&standing, need));
+            notes.extend(self.gate().ways_by_subject(&permissions, need));
+            notes.extend(self.gate().ways_by_queue(&permissions, need));
+            notes.extend(self.gate().ways_by_schema_check(&permissions, need));
         }
-        let explanation = (sees_all && is_by_rules).then(|| standing.rights.explain(need.action, need.resource));
-        Ok(Explained { is_allowed: standing.allows(need), explanation, notes })
+        let explanation = (sees_all && is_by_rules).then(|| permissions.rights.explain(need.action, need.resource));
+        Ok(Explained { is_allowed: permissions.allows(need), explanation, notes })
     }
 
     /// The limits that apply to another client, and their use on this server.

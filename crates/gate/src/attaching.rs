@@ -11,8 +11,8 @@ use liftbridge_broker::AgreedStream;
 use crate::gate::Shared;
 use crate::listening::{Listening, common, has_wildcard};
 use crate::needs::Need;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::standing::Standing;
 
 /// A subject on which a client lacks [`Action::AttachSubject`].
 #[derive(Debug)]
@@ -46,12 +46,12 @@ impl Shared {
     }
 
     /// The first right that the client lacks for these partitions, besides that on the stream's own subject.
-    pub(crate) fn lack_for(&self, standing: &Standing, new: &Listening<'_>) -> Option<Lack> {
-        let denied = new.further().map(|it| new.subject_of(it)).find(|subject| standing.denies(attach(subject)));
+    pub(crate) fn lack_for(&self, permissions: &Permissions, new: &Listening<'_>) -> Option<Lack> {
+        let denied = new.further().map(|it| new.subject_of(it)).find(|subject| permissions.denies(attach(subject)));
         denied.map(|subject| Lack { subject, shared: None }).or_else(|| {
             let streams = self.listening_streams();
             let others = Vec::from_iter(streams.iter().map(|stream| Listening::of(stream)));
-            lack_beside(&others, new, |subject| standing.allows(attach(subject)))
+            lack_beside(&others, new, |subject| permissions.allows(attach(subject)))
         })
     }
 

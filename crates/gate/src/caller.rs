@@ -17,8 +17,8 @@ use crate::gate::{Gate, Shared, View};
 use crate::logins::Login;
 use crate::metrics::DENIED;
 use crate::needs::{Governed, Need, shortened};
+use crate::permissions::{Permissions, forges_records};
 use crate::refusal::Refusal;
-use crate::standing::{Standing, forges_records};
 
 /// A client with its identity. Cheap to clone. It follows changes of the rules for as long as it is kept.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Client {
     pub(crate) login: Login,
     owner: Owner,
     pub(crate) client_id: Option<Arc<str>>,
-    standing: ArcSwap<Standing>,
+    permissions: ArcSwap<Permissions>,
 }
 
 /// The counters of a request that has passed. A call keeps them for further requests of the same kind.
@@ -61,12 +61,12 @@ impl Tally {
 
 impl Caller {
     pub(crate) fn new(gate: Gate, protocol: Protocol, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
-        let standing = ArcSwap::from_pointee(standing_of(&gate.0, &actor, &login, client_id.as_deref()));
+        let permissions = ArcSwap::from_pointee(permissions_of(&gate.0, &actor, &login, client_id.as_deref()));
         let mut owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
-        if rules_apply_to(protocol, &standing.load().view) {
+        if rules_apply_to(protocol, &permissions.load().view) {
             owner = owner.with_identity(actor.identity.clone());
         }
-        Self(Arc::new(Client { gate, protocol, actor, login, owner, client_id, standing }))
+        Self(Arc::new(Client { gate, protocol, actor, login, owner, client_id, permissions }))
     }
 
     /// The client's name and its source.
@@ -91,13 +91,13 @@ impl Caller {
 
     /// Whether the client passes every rule.
     pub fn is_superuser(&self) -> bool {
-        self.standing().is_superuser
+        self.permissions().is_superuser
     }
 
     /// The roles of the client.
     pub fn roles(&self) -> Vec<String> {
-        let standing = self.standing();
-        standing.view.policy.roles_of(&standing.identity).iter().map(ToString::to_string).collect()
+        let permissions = self.permissions();
+        permissions.view.policy.roles_of(&permissions.identity).iter().map(ToString::to_string).collect()
     }
 
     /// Lets a request pass, and records the decision.
@@ -105,7 +105,7 @@ impl Caller {
     /// # Errors
     /// When the login has ended, or the client lacks a right.
     pub fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
-        self.decide(&self.standing(), &request)?.count();
+        self.decide(&self.permissions(), &request)?.count();
         Ok(Authorized::by_gate(request, self.owner()))
     }
 
@@ -122,7 +122,7 @@ impl Caller {
     /// # Errors
     /// See [`Self::admit`].
     pub fn confirm(&self, request: &impl Governed) -> Result<(), Refusal> {
-        self.decide(&self.standing(), request).map(drop)
+        self.decide(&self.permissions(), request).map(drop)
     }
 
     /// Lets the server send an ack to a subject that the client has chosen. The ack has text from the client, so the
@@ -133,25 +133,25 @@ impl Caller {
     pub fn admit_inbox(&self, inbox: &str) -> Result<(), Refusal> {
         let [subscribe, publish] = [Action::SubscribeToSubject, Action::PublishToSubject].map(|it| Need::on(it, inbox));
         // The Go server does not check this, so its files have no line for it.
-        let is_free = self.standing().view.file.is_some() || (self.may(subscribe) && !self.is_denied(publish));
+        let is_free = self.permissions().view.file.is_some() || (self.may(subscribe) && !self.is_denied(publish));
         if is_free { Ok(()) } else { self.ask(publish).map(drop) }
     }
 
     /// Whether [`Self::ask`] would succeed. Nothing is recorded, so this is for choosing what an answer contains.
     pub fn may(&self, need: Need<'_>) -> bool {
-        let standing = self.standing();
-        !self.is_checked(&standing) || standing.view.mode == AccessMode::Observe || standing.allows(need)
+        let permissions = self.permissions();
+        !self.is_checked(&permissions) || permissions.view.mode == AccessMode::Observe || permissions.allows(need)
     }
 
     /// Whether a rule that denies would refuse this. Nothing is recorded.
     pub fn is_denied(&self, need: Need<'_>) -> bool {
-        let standing = self.standing();
-        standing.view.mode == AccessMode::Enforce && standing.denies(need)
+        let permissions = self.permissions();
+        permissions.view.mode == AccessMode::Enforce && permissions.denies(need)
     }
 
     /// Whether the login still holds.
     pub fn is_logged_in(&self) -> bool {
-        self.check_login(&self.standing()).is_ok()
+        self.check_login(&self.permissions()).is_ok()
     }
 
     /// For how long the login's token is still valid. `None` if the login has no end.
@@ -161,20 +161,20 @@ impl Caller {
 
     /// Whether the client may learn that a resource exists.
     pub fn sees(&self, resource: Resource<'_>) -> bool {
-        self.standing().sees(resource)
+        self.permissions().sees(resource)
     }
 
     /// Resolves when the login has ended, or the client has lost a right of this request. A subscription then ends.
     pub fn until_refused<T: Governed>(&self, request: &T) -> Pin<Box<dyn Future<Output = Refusal> + Send>> {
-        let by_file = self.standing().view.file.is_some();
+        let by_file = self.permissions().view.file.is_some();
         let owned = |need: Need<'_>| (need.action, need.resource.kind, Box::<str>::from(need.resource.name));
         let needs: Vec<_> = request.needs(by_file).map(owned).collect();
-        Box::pin(self.clone().until(move |caller, standing| {
+        Box::pin(self.clone().until(move |caller, permissions| {
             let mut needs = needs
                 .iter()
                 .map(|(action, kind, name)| Need { action: *action, resource: Resource { kind: *kind, name } });
             // Only a lost right is recorded. The right itself was recorded when the request passed.
-            needs.find(|need| !caller.may(*need)).and_then(|need| caller.decide(standing, &need).err())
+            needs.find(|need| !caller.may(*need)).and_then(|need| caller.decide(permissions, &need).err())
         }))
     }
 
@@ -183,7 +183,7 @@ impl Caller {
         self.clone().until(|_, _| None)
     }
 
-    async fn until(self, refusal_of: impl Fn(&Self, &Standing) -> Option<Refusal>) -> Refusal {
+    async fn until(self, refusal_of: impl Fn(&Self, &Permissions) -> Option<Refusal>) -> Refusal {
         let mut changes = self.gate().changes.subscribe();
         let mut expired = pin!(async {
             match self.0.login.expires_at {
@@ -192,12 +192,12 @@ impl Caller {
             }
         });
         loop {
-            let standing = self.standing();
-            if let Some(refusal) = standing.ended.clone().or_else(|| refusal_of(&self, &standing)) {
+            let permissions = self.permissions();
+            if let Some(refusal) = permissions.ended.clone().or_else(|| refusal_of(&self, &permissions)) {
                 return refusal;
             }
             // An idle subscription must not keep old rules in memory.
-            drop(standing);
+            drop(permissions);
             tokio::select! {
                 () = &mut expired => return InvalidToken::EXPIRED.into(),
                 _ = changes.changed() => {}
@@ -209,72 +209,73 @@ impl Caller {
         &self.0.gate.0
     }
 
-    /// The standing under the present view.
-    pub(crate) fn standing(&self) -> Arc<Standing> {
-        let standing = self.0.standing.load_full();
-        if standing.view.generation >= self.gate().generation() {
-            return standing;
+    /// The permissions under the present view.
+    pub(crate) fn permissions(&self) -> Arc<Permissions> {
+        let permissions = self.0.permissions.load_full();
+        if permissions.view.generation >= self.gate().generation() {
+            return permissions;
         }
         let Client { actor, login, client_id, .. } = &*self.0;
-        let standing = Arc::new(standing_of(self.gate(), actor, login, client_id.as_deref()));
+        let permissions = Arc::new(permissions_of(self.gate(), actor, login, client_id.as_deref()));
         // Another thread may store an older one after this. The next request then sees that it is older.
-        self.0.standing.store(Arc::clone(&standing));
-        standing
+        self.0.permissions.store(Arc::clone(&permissions));
+        permissions
     }
 
     #[inline]
-    pub(crate) fn check_login(&self, standing: &Standing) -> Result<(), Refusal> {
+    pub(crate) fn check_login(&self, permissions: &Permissions) -> Result<(), Refusal> {
         if self.0.login.expires_at.is_some_and(|end| end <= now()) {
             return Err(InvalidToken::EXPIRED.into());
         }
-        standing.ended.clone().map_or(Ok(()), Err)
+        permissions.ended.clone().map_or(Ok(()), Err)
     }
 
-    fn is_checked(&self, standing: &Standing) -> bool {
-        standing.view.mode != AccessMode::Open && rules_apply_to(self.0.protocol, &standing.view)
+    fn is_checked(&self, permissions: &Permissions) -> bool {
+        permissions.view.mode != AccessMode::Open && rules_apply_to(self.0.protocol, &permissions.view)
     }
 
     /// Decides a request. Records it if it is denied. If it passes, the caller counts it.
-    pub(crate) fn decide(&self, standing: &Standing, request: &impl Governed) -> Result<Tally, Refusal> {
-        self.check_login(standing)?;
+    pub(crate) fn decide(&self, permissions: &Permissions, request: &impl Governed) -> Result<Tally, Refusal> {
+        self.check_login(permissions)?;
         let need = request.need();
         if forges_records(self.gate(), need) {
-            return Err(self.refuse(standing, need));
+            return Err(self.refuse(permissions, need));
         }
-        let observed = if self.is_checked(standing) { self.check_rights(standing, request)? } else { None };
+        let observed = if self.is_checked(permissions) { self.check_rights(permissions, request)? } else { None };
         let audit = self.gate().audit().filter(|audit| audit.records(Class::Data));
         Ok(Tally { passed: audit.map(|audit| audit.counter(&self.0.actor, request.call(), need.resource)), observed })
     }
 
     fn check_rights(
         &self,
-        standing: &Standing,
+        permissions: &Permissions,
         request: &impl Governed,
     ) -> Result<Option<(Arc<AtomicU64>, metrics::Counter)>, Refusal> {
-        let lacking = request.needs(standing.view.file.is_some()).filter(|need| !standing.allows(*need));
+        let lacking = request.needs(permissions.view.file.is_some()).filter(|need| !permissions.allows(*need));
         let mut observed = None;
         // In `observe`, every right that is lacking is listed. Otherwise operators would find them one by one.
         for need in lacking {
-            if standing.view.mode == AccessMode::Enforce {
-                return Err(self.refuse(standing, need));
+            if permissions.view.mode == AccessMode::Enforce {
+                return Err(self.refuse(permissions, need));
             }
-            Tally { passed: None, observed: observed.replace(self.record_denial(standing, need, "observed")) }.count();
+            Tally { passed: None, observed: observed.replace(self.record_denial(permissions, need, "observed")) }
+                .count();
         }
-        if let Some(lack) = request.attaches().and_then(|new| self.gate().lack_for(standing, &new)) {
-            if standing.view.mode == AccessMode::Enforce {
-                let refusal = self.refuse(standing, lack.need());
+        if let Some(lack) = request.attaches().and_then(|new| self.gate().lack_for(permissions, &new)) {
+            if permissions.view.mode == AccessMode::Enforce {
+                let refusal = self.refuse(permissions, lack.need());
                 return Err(lack.explained(refusal));
             }
-            let denial = self.record_denial(standing, lack.need(), "observed");
+            let denial = self.record_denial(permissions, lack.need(), "observed");
             Tally { passed: None, observed: observed.replace(denial) }.count();
         }
         Ok(observed)
     }
 
-    fn refuse(&self, standing: &Standing, need: Need<'_>) -> Refusal {
-        Tally { passed: None, observed: Some(self.record_denial(standing, need, "denied")) }.count();
+    fn refuse(&self, permissions: &Permissions, need: Need<'_>) -> Refusal {
+        Tally { passed: None, observed: Some(self.record_denial(permissions, need, "denied")) }.count();
         let name = need.resource.name;
-        match self.identity().is_anonymous() && standing.view.mode == AccessMode::Enforce {
+        match self.identity().is_anonymous() && permissions.view.mode == AccessMode::Enforce {
             true => Refusal::NoCredentials,
             false => Refusal::Denied { action: need.action, resource: shortened(name).to_owned() },
         }
@@ -282,18 +283,18 @@ impl Caller {
 
     fn record_denial(
         &self,
-        standing: &Standing,
+        permissions: &Permissions,
         need: Need<'_>,
         outcome: &'static str,
     ) -> (Arc<AtomicU64>, metrics::Counter) {
-        let (rule, call) = (standing.denying_rule(need).map(|rule| rule.to_string()), need.action.name());
+        let (rule, call) = (permissions.denying_rule(need).map(|rule| rule.to_string()), need.action.name());
         let (actor, on) = (Some(&self.0.actor), Some(need.resource));
         self.gate().record(&Event { actor, on, outcome, rule: rule.as_deref(), ..Event::new(Class::Denied, call) });
         (self.gate().denials.counter(self.identity(), need, rule), counter!(DENIED, "action" => call))
     }
 }
 
-fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&str>) -> Standing {
+fn permissions_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&str>) -> Permissions {
     let view = gate.view();
     let ended = gate.end_of(&view.state, login);
     let groups = login.groups().unwrap_or_else(|| Arc::clone(&actor.identity.groups));
@@ -304,7 +305,7 @@ fn standing_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&s
         actor.from.map(|from| from.ip()),
         gate.uptime(),
     );
-    Standing { ended, allowances, ..Standing::new(gate, view, Identity { groups, ..actor.identity.clone() }) }
+    Permissions { ended, allowances, ..Permissions::new(gate, view, Identity { groups, ..actor.identity.clone() }) }
 }
 
 /// Casbin files say nothing about the NATS endpoint, which has its own permissions.

@@ -68,7 +68,7 @@ impl Caller {
     /// The local socket stays usable without an audit log, because a repair may need it.
     pub(crate) fn admit_change(&self, request: &impl Governed) -> Result<(), Refusal> {
         // The record of the change stands for this decision, so it is not counted as `data`.
-        self.decide(&self.standing(), request)?.count_denial();
+        self.decide(&self.permissions(), request)?.count_denial();
         if self.identity().source == Source::Local { Ok(()) } else { self.gate().check_audit() }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::{CertificateField, ITERATIONS_DEFAULT, Source, Superuser, TokenIssuer, UserStore};
 use liftbridge_policy_file::PolicyFile;
 
-use crate::room::ListenerLimits;
+use crate::resources::ListenerLimits;
 
 /// The settings of a gate. They are local: no agreed state can lock the superusers out.
 #[derive(Clone, Debug)]

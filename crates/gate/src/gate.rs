@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use liftbridge_audit::{AuditLog, Class, Event};
 use liftbridge_auth::{AccessMode, AccessState, Identity, Policy, Source};
-use liftbridge_broker::{AccessFollower, AccessStanding, Broker, Principal, QueueOwner};
+use liftbridge_broker::{AccessFollower, AccessStatus, Broker, Principal, QueueOwner};
 use liftbridge_policy_file::PolicyFile;
 use metrics::gauge;
 use tokio::sync::watch;
@@ -20,10 +20,10 @@ use crate::denials::Denials;
 use crate::logins::Logins;
 use crate::metrics::POLICY_VERSION;
 use crate::needs::to_read;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::room::Pools;
+use crate::resources::Pools;
 use crate::schema_ways::may_choose_subject;
-use crate::standing::Standing;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
 #[derive(Clone, Debug)]
@@ -197,7 +197,7 @@ impl Shared {
         !state.users.is_empty() || !self.config.stores.is_empty() || self.config.issuer.is_some()
     }
 
-    /// Makes every client's standing anew, because a store has other users than before.
+    /// Makes every client's permissions anew, because a store has other users than before.
     pub(crate) fn renew_view(&self) {
         self.change_view(|_| {});
     }
@@ -218,10 +218,10 @@ impl Shared {
     }
 
     /// The present rights of a client. `None` in a mode that refuses nothing.
-    fn enforced_standing(&self, client: &Identity) -> Option<Standing> {
+    fn enforced_permissions(&self, client: &Identity) -> Option<Permissions> {
         let view = self.view();
         (view.mode == AccessMode::Enforce)
-            .then(|| Standing::new(self, view, self.logins.remote_users.with_present_groups(client)))
+            .then(|| Permissions::new(self, view, self.logins.remote_users.with_present_groups(client)))
     }
 }
 
@@ -240,21 +240,21 @@ impl AccessFollower for Shared {
     }
 
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool {
-        self.enforced_standing(client).is_none_or(|standing| standing.allows(to_read(subject)))
+        self.enforced_permissions(client).is_none_or(|permissions| permissions.allows(to_read(subject)))
     }
 
     fn may_choose_subject(&self, client: &Identity, stream: &str) -> bool {
-        self.enforced_standing(client).is_none_or(|standing| may_choose_subject(&standing, stream))
+        self.enforced_permissions(client).is_none_or(|permissions| may_choose_subject(&permissions, stream))
     }
 
     fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>> {
         Box::pin(async move { Ok(Box::new(Gate(self).caller_for(&owner).await?) as Box<dyn Principal>) })
     }
 
-    fn standing(&self) -> AccessStanding {
+    fn access_status(&self) -> AccessStatus {
         let view = self.view();
         let policy_file = view.file.as_ref().map(|file| file.hash().to_owned());
-        AccessStanding {
+        AccessStatus {
             version: view.state.version,
             policy_file,
             audit_trouble: self.audit().and_then(AuditLog::trouble),

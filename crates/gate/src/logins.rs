@@ -66,8 +66,8 @@ pub(crate) struct Logins {
     pub(crate) remote_users: RemoteUsers,
     /// Derivations take half of the processors at most, so that an attack on logins does not stop traffic.
     pub(crate) derivations: Arc<Semaphore>,
-    pub(crate) checks: AddressPlaces,
-    pub(crate) exchanges: AddressPlaces,
+    pub(crate) checks: AddressPermits,
+    pub(crate) exchanges: AddressPermits,
     pub(crate) signing_key: SigningKey,
     /// Used until the cluster has agreed on one.
     pub(crate) decoy_key: DecoyKey,
@@ -85,8 +85,8 @@ impl Logins {
             failures: Mutex::default(),
             remote_users: RemoteUsers::default(),
             derivations: Arc::new(Semaphore::new((processors / 2).max(1))),
-            checks: AddressPlaces::new(4),
-            exchanges: AddressPlaces::new(8),
+            checks: AddressPermits::new(4),
+            exchanges: AddressPermits::new(8),
             signing_key: SigningKey::new(&rand::random()),
             decoy_key: DecoyKey(rand::random()),
             warned_at: AtomicU64::new(u64::MAX),
@@ -105,9 +105,9 @@ impl Logins {
 
 /// Limits how many logins of one address run at a time. So one address cannot fill the queue for all.
 #[derive(Debug)]
-pub(crate) struct AddressPlaces(RandomState, [Arc<Semaphore>; ADDRESS_GROUPS]);
+pub(crate) struct AddressPermits(RandomState, [Arc<Semaphore>; ADDRESS_GROUPS]);
 
-impl AddressPlaces {
+impl AddressPermits {
     fn new(count: usize) -> Self {
         Self(RandomState::new(), std::array::from_fn(|_| Arc::new(Semaphore::new(count))))
     }

@@ -40,7 +40,7 @@ pub struct Delay {
 impl Caller {
     /// The limits that apply to the client, and their use on this server.
     pub fn quotas(&self) -> Vec<AppliedLimit> {
-        self.standing().allowances.applied(self.gate().uptime())
+        self.permissions().allowances.applied(self.gate().uptime())
     }
 
     /// Counts a subscription for as long as the result is kept.
@@ -48,12 +48,12 @@ impl Caller {
     /// # Errors
     /// When the client has as many as its quota allows.
     pub fn open_subscription(&self) -> Result<Option<Slot>, Refusal> {
-        self.standing().allowances.open(Limit::Subscriptions, &self.gate().accounts)
+        self.permissions().allowances.open(Limit::Subscriptions, &self.gate().accounts)
     }
 
     /// The client's lowest quota of this kind, if it has one.
     pub fn quota(&self, limit: Limit) -> Option<u64> {
-        self.standing().allowances.of(limit).next().map(|allowance| allowance.value)
+        self.permissions().allowances.of(limit).next().map(|allowance| allowance.value)
     }
 
     /// A meter for one call.
@@ -98,7 +98,7 @@ impl Caller {
     }
 
     fn accounts(&self, limit: Limit) -> [Option<Arc<Account>>; 2] {
-        self.standing().allowances.accounts(limit)
+        self.permissions().allowances.accounts(limit)
     }
 
     fn delay(self, account: Arc<Account>, ticket: Ticket) -> Delay {
@@ -208,9 +208,10 @@ impl Meter {
     }
 
     fn follow_quotas(&mut self) {
-        let standing = self.caller.standing();
-        self.generation = standing.view.generation;
-        self.step = standing.allowances.of(self.limit).next().map(|allowance| allowance.value / SETTLEMENTS_PER_SECOND);
+        let permissions = self.caller.permissions();
+        self.generation = permissions.view.generation;
+        self.step =
+            permissions.allowances.of(self.limit).next().map(|allowance| allowance.value / SETTLEMENTS_PER_SECOND);
     }
 }
 

@@ -7,15 +7,15 @@ use liftbridge_auth::{Action, Authorized, Limit};
 use crate::caller::{Caller, Tally};
 use crate::meter::{Delay, Meter};
 use crate::needs::{Governed, shortened};
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::standing::Standing;
 
 /// Decides and meters the messages of one call.
 #[derive(Debug)]
 pub struct Pass {
     caller: Caller,
-    standing: Arc<Standing>,
-    /// The action and the counters of the last message that has passed under this standing.
+    permissions: Arc<Permissions>,
+    /// The action and the counters of the last message that has passed under these permissions.
     last: Option<(Action, Tally)>,
     /// The name of its resource.
     name: String,
@@ -27,7 +27,7 @@ impl Caller {
     /// A pass for one call.
     pub fn pass(&self) -> Pass {
         let (bytes, messages) = (self.meter(Limit::Produce), self.meter(Limit::Requests));
-        Pass { caller: self.clone(), standing: self.standing(), last: None, name: String::new(), bytes, messages }
+        Pass { caller: self.clone(), permissions: self.permissions(), last: None, name: String::new(), bytes, messages }
     }
 }
 
@@ -44,10 +44,10 @@ impl Pass {
     #[inline]
     pub fn admit<T: Governed>(&mut self, request: T) -> Result<Authorized<T>, Refusal> {
         let need = request.need();
-        let is_current = self.standing.view.generation >= self.caller.gate().generation();
+        let is_current = self.permissions.view.generation >= self.caller.gate().generation();
         match &self.last {
             Some((action, tally)) if is_current && *action == need.action && self.name == need.resource.name => {
-                self.caller.check_login(&self.standing)?;
+                self.caller.check_login(&self.permissions)?;
                 tally.count();
             }
             _ => self.decide(&request)?,
@@ -56,8 +56,8 @@ impl Pass {
     }
 
     fn decide(&mut self, request: &impl Governed) -> Result<(), Refusal> {
-        (self.standing, self.last) = (self.caller.standing(), None);
-        let (need, tally) = (request.need(), self.caller.decide(&self.standing, request)?);
+        (self.permissions, self.last) = (self.caller.permissions(), None);
+        let (need, tally) = (request.need(), self.caller.decide(&self.permissions, request)?);
         tally.count();
         // The servers may create `__audit` while the call runs, so a decision about such a name is not kept.
         if !need.resource.name.starts_with("__") {

@@ -6,39 +6,39 @@ use liftbridge_queues::failed_stream;
 
 use crate::gate::Shared;
 use crate::needs::Need;
-use crate::standing::Standing;
+use crate::permissions::Permissions;
 
 /// How many queues the notes name.
 const QUEUES_MAX: usize = 5;
 
 impl Shared {
     /// The notes about reading or writing a stream.
-    pub(crate) fn ways_by_queue(&self, standing: &Standing, need: Need<'_>) -> Vec<String> {
+    pub(crate) fn ways_by_queue(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
         let is_about_stream =
             need.resource.kind == Kind::Stream && matches!(need.action, Action::Publish | Action::Subscribe);
         let queues =
             self.broker().ok().filter(|_| is_about_stream).map(|broker| broker.queues().all()).unwrap_or_default();
-        let mut all = queues.iter().filter_map(|queue| note_about(queue, standing, need));
+        let mut all = queues.iter().filter_map(|queue| note_about(queue, permissions, need));
         let mut notes = Vec::from_iter(all.by_ref().take(QUEUES_MAX));
         notes.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more queues")));
         notes
     }
 }
 
-fn note_about(queue: &Queue, standing: &Standing, need: Need<'_>) -> Option<String> {
+fn note_about(queue: &Queue, permissions: &Permissions, need: Need<'_>) -> Option<String> {
     if !rights_for_copies(queue).iter().any(|right| Need::on(right.action, &right.stream) == need) {
         return None;
     }
     let name = queue.name.as_str().escape_debug();
     let condition = match queue.owner() {
-        Some(owner) if *owner.name() == *standing.identity.name => {
+        Some(owner) if *owner.name() == *permissions.identity.name => {
             return Some(format!("the client owns the queue `{name}`, whose copies wait without this right"));
         }
-        _ if standing.allows(need) => return None,
+        _ if permissions.allows(need) => return None,
         Some(owner) => format!("while its owner `{}` has the rights", owner.name().escape_debug()),
         None => "without any right, because it has no owner".to_owned(),
     };
-    let may = |action, name: &str| standing.allows(Need::on(action, name));
+    let may = |action, name: &str| permissions.allows(Need::on(action, name));
     let reports = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
     let may_report = reports.is_some_and(|reports| may(Action::Publish, &reports));
     if need.action == Action::Subscribe {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_broker::{
-    Broker, DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, PutQueue, Queue, QueuePlan,
+    Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, PutQueue, Queue, QueuePlan,
     ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams,
     record_bytes,
 };
@@ -177,7 +177,7 @@ impl Caller {
     }
 
     pub(crate) fn check_first(&self, need: Need<'_>) -> Result<(), Refusal> {
-        if self.may(need) { self.check_login(&self.standing()) } else { self.ask(need).map(drop) }
+        if self.may(need) { self.check_login(&self.permissions()) } else { self.ask(need).map(drop) }
     }
 
     /// Whether the client has the rights of a member. Nothing is recorded.
@@ -295,7 +295,7 @@ impl Caller {
         broker: &Broker,
         name: &str,
         filter: DeadLetterFilter,
-        from: DeadLetterPlace,
+        from: DeadLetterCursor,
     ) -> Result<DeadLetters, QueueRefusal> {
         self.check_first(Need::on(Action::DescribeConsumerGroups, name))?;
         let request = self.admit(ReadDeadLetters { queue: broker.queues().find(name).await?, filter, from })?;

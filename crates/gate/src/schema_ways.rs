@@ -5,35 +5,35 @@ use liftbridge_auth::{Action, Authorized};
 
 use crate::gate::Shared;
 use crate::needs::{Need, to_read};
-use crate::standing::Standing;
+use crate::permissions::Permissions;
 
 /// How many notes one answer has.
 const NOTES_MAX: usize = 5;
 
 /// Whether the client can give this stream a subject.
-pub(crate) fn may_choose_subject(standing: &Standing, stream: &str) -> bool {
-    [Action::CreateStream, Action::AlterStream].into_iter().any(|action| standing.allows(Need::on(action, stream)))
+pub(crate) fn may_choose_subject(permissions: &Permissions, stream: &str) -> bool {
+    [Action::CreateStream, Action::AlterStream].into_iter().any(|action| permissions.allows(Need::on(action, stream)))
 }
 
 impl Shared {
     /// The notes about publishing to a checked stream, or about reading its subject.
-    pub(crate) fn ways_by_schema_check(&self, standing: &Standing, need: Need<'_>) -> Vec<String> {
+    pub(crate) fn ways_by_schema_check(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
         let Ok(broker) = self.broker() else { return Vec::new() };
         let chosen = broker.schemas().chosen_subjects(&Authorized::internal(()));
-        let mut all = chosen.iter().filter_map(|it| note_about(it.stream.as_str(), &it.subject, standing, need));
+        let mut all = chosen.iter().filter_map(|it| note_about(it.stream.as_str(), &it.subject, permissions, need));
         let mut notes = Vec::from_iter(all.by_ref().take(NOTES_MAX));
         notes.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more checked streams")));
         notes
     }
 }
 
-fn note_about(stream: &str, subject: &str, standing: &Standing, need: Need<'_>) -> Option<String> {
+fn note_about(stream: &str, subject: &str, permissions: &Permissions, need: Need<'_>) -> Option<String> {
     let publish = Need::on(Action::Publish, stream);
     let read = to_read(subject);
-    if ![publish, read].contains(&need) || !standing.allows(publish) || standing.allows(read) {
+    if ![publish, read].contains(&need) || !permissions.allows(publish) || permissions.allows(read) {
         return None;
     }
-    Some(if may_choose_subject(standing, stream) {
+    Some(if may_choose_subject(permissions, stream) {
         let resource = read.resource.name;
         format!("the client's messages fail the schema check of `{stream}` without `FetchMetadata` on `{resource}`")
     } else {

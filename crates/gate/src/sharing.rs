@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use liftbridge_auth::{AccessMode, Action, Identity, Owner};
-use liftbridge_pool::{Claim, Entrance, EntranceConfig, InTurns, Place, Pool, Purpose};
+use liftbridge_pool::{Claim, ConnectionPermit, Entrance, EntranceConfig, InTurns, Pool, Purpose};
 
 use crate::arrival::Protocol;
 use crate::caller::Caller;
 use crate::gate::Gate;
 use crate::needs::Need;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::standing::Standing;
 use crate::visitor::Visitor;
 
 /// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
@@ -45,7 +45,7 @@ impl Gate {
 
     fn welcomes_anonymous_clients(&self) -> bool {
         let view = self.0.view();
-        view.mode != AccessMode::Enforce || Standing::new(&self.0, view, Identity::anonymous()).allows(WELCOME)
+        view.mode != AccessMode::Enforce || Permissions::new(&self.0, view, Identity::anonymous()).allows(WELCOME)
     }
 }
 
@@ -73,13 +73,13 @@ impl Caller {
 
 impl Visitor {
     /// The connection's place at its listener.
-    pub fn place(&self) -> Option<&Place> {
-        self.room().place.as_ref()
+    pub fn place(&self) -> Option<&ConnectionPermit> {
+        self.resources().place.as_ref()
     }
 
     /// Whether the connection gets nothing but refusals, because a limit or a quota of connections is reached.
     pub fn is_refused(&self) -> bool {
-        self.refusal().is_some() || self.place().is_some_and(Place::is_refused)
+        self.refusal().is_some() || self.place().is_some_and(ConnectionPermit::is_refused)
     }
 
     /// How long the server waits for the rest of a request.
@@ -99,8 +99,9 @@ impl Visitor {
     }
 
     fn claim_once_admitted(&self, pool: &Pool) -> Claim {
-        let pool = if self.place().is_some_and(Place::is_stranger) { &self.gate().pools.strangers } else { pool };
-        self.claim_in(pool, &self.room().owner.lock())
+        let pool =
+            if self.place().is_some_and(ConnectionPermit::is_stranger) { &self.gate().pools.strangers } else { pool };
+        self.claim_in(pool, &self.resources().owner.lock())
     }
 
     /// A claim on another pool, with the connection's allowance.
@@ -110,7 +111,7 @@ impl Visitor {
 
     /// Lets an empty claim use the connection's allowance.
     pub fn with_allowance(&self, claim: Claim) -> Claim {
-        claim.with(&self.room().allowance)
+        claim.with(&self.resources().allowance)
     }
 
     /// Makes a claim that of the request's client, now that it is known.

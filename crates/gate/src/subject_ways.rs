@@ -5,27 +5,28 @@ use liftbridge_auth::{Action, Kind, Named, Scope};
 use crate::gate::Shared;
 use crate::listening::{Listening, has_wildcard, is_wildcard};
 use crate::needs::Need;
-use crate::standing::Standing;
+use crate::permissions::Permissions;
 
 /// How many other streams the notes name.
 const STREAMS_MAX: usize = 5;
 
 impl Shared {
     /// The notes about reading or writing a stream.
-    pub(crate) fn ways_by_subject(&self, standing: &Standing, need: Need<'_>) -> Vec<String> {
+    pub(crate) fn ways_by_subject(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
         if need.resource.kind != Kind::Stream || !matches!(need.action, Action::Publish | Action::Subscribe) {
             return Vec::new();
         }
         let streams = self.listening_streams();
         let streams = Vec::from_iter(streams.iter().map(|stream| Listening::of(stream)));
         let Some(asked) = streams.iter().find(|it| it.stream == need.resource.name) else { return Vec::new() };
-        let is_allowed = standing.allows(need);
-        let is_opposite = |other: &&Listening<'_>| standing.allows(Need::on(need.action, other.stream)) != is_allowed;
+        let is_allowed = permissions.allows(need);
+        let is_opposite =
+            |other: &&Listening<'_>| permissions.allows(Need::on(need.action, other.stream)) != is_allowed;
         let mut by_streams = streams.iter().filter(is_opposite).filter_map(|other| match is_allowed {
             true => by_stream(need.action, asked, other),
             false => by_stream(need.action, other, asked),
         });
-        let by_right = (!is_allowed).then(|| by_right(standing, need.action, asked)).flatten();
+        let by_right = (!is_allowed).then(|| by_right(permissions, need.action, asked)).flatten();
         let mut notes = Vec::from_iter(by_right.into_iter().chain(by_streams.by_ref().take(STREAMS_MAX)));
         notes.extend(Some(by_streams.count()).filter(|more| *more > 0).map(|more| format!("and {more} more streams")));
         notes
@@ -48,9 +49,9 @@ fn by_stream(action: Action, open: &Listening<'_>, closed: &Listening<'_>) -> Op
 }
 
 /// A right on a subject that a partition of the stream listens on.
-fn by_right(standing: &Standing, action: Action, stream: &Listening<'_>) -> Option<String> {
+fn by_right(permissions: &Permissions, action: Action, stream: &Listening<'_>) -> Option<String> {
     let direct = if action == Action::Publish { Action::PublishToSubject } else { Action::SubscribeToSubject };
-    let allowing = standing.rights.rules().filter(|rule| !rule.denies);
+    let allowing = permissions.rights.rules().filter(|rule| !rule.denies);
     let patterns = allowing.flat_map(|rule| match &rule.scope {
         Scope::Subject(named) => patterns_of(named, stream.subject),
         _ => Vec::new(),
@@ -59,7 +60,8 @@ fn by_right(standing: &Standing, action: Action, stream: &Listening<'_>) -> Opti
     stream.partitions.clone().map(|partition| stream.subject_of(partition)).chain(by_rules).find_map(|subject| {
         // A rule that denies a part of a pattern leaves the rest of it.
         let example = Vec::from_iter(subject.split('.').map(|it| if is_wildcard(it) { "_" } else { it })).join(".");
-        let way = [direct, Action::AttachSubject].into_iter().find(|way| standing.allows(Need::on(*way, &example)))?;
+        let way =
+            [direct, Action::AttachSubject].into_iter().find(|way| permissions.allows(Need::on(*way, &example)))?;
         Some(format!("the client has `{way}` on the stream's subject `{subject}`, which reaches the same messages"))
     })
 }

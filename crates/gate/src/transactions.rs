@@ -10,8 +10,8 @@ use liftbridge_transactions::{
 
 use crate::caller::Caller;
 use crate::needs::{Governed, Need, shortened};
+use crate::permissions::forges_records;
 use crate::refusal::Refusal;
-use crate::standing::forges_records;
 
 /// Every client that has logged in has this right.
 const LOGIN: Need<'_> = Need::on_cluster(Action::FetchMetadata);
@@ -111,16 +111,16 @@ impl Caller {
     /// # Errors
     /// When an ACL denies the name to the client.
     pub fn grants_for(&self, name: &str) -> Result<Grants, Refusal> {
-        let standing = self.standing();
-        let mut denying = standing.rights.rules().filter(|rule| rule.denies && standing.view.file.is_none());
+        let permissions = self.permissions();
+        let mut denying = permissions.rights.rules().filter(|rule| rule.denies && permissions.view.file.is_none());
         let is_about_it = |(_, pattern): &(&str, NamePattern)| pattern.matches(name);
         if let Some((group, _)) = denying.find_map(|rule| acl_in(rule, &[ALL, WRITE]).filter(is_about_it)) {
             self.ask(Need::on(Action::DescribeConsumerGroups, group))?;
         }
-        let is_enforced = standing.view.mode == AccessMode::Enforce || standing.view.file.is_some();
+        let is_enforced = permissions.view.mode == AccessMode::Enforce || permissions.view.file.is_some();
         let is_allowed = !is_enforced || self.acls(Effect::Allow, &[ALL, WRITE]).iter().any(|it| it.matches(name));
         Ok(Grants {
-            is_superuser: is_enforced && standing.is_superuser,
+            is_superuser: is_enforced && permissions.is_superuser,
             allowed: Vec::from_iter(is_allowed.then(|| NamePattern::Name(name.to_owned()))),
             // A join goes by the producer's id, so its name may be another one than the request says.
             denied: if is_enforced { self.acls(Effect::Deny, &[ALL, WRITE]) } else { Vec::new() },
@@ -129,9 +129,9 @@ impl Caller {
 
     /// The names in the client's ACLs with this effect and one of these operations.
     fn acls(&self, effect: Effect, operations: &[&str]) -> Vec<NamePattern> {
-        let standing = self.standing();
-        let counts = |rule: &&Rule| rule.denies == (effect == Effect::Deny) && standing.view.file.is_none();
-        standing.rights.rules().filter(counts).filter_map(|rule| Some(acl_in(rule, operations)?.1)).collect()
+        let permissions = self.permissions();
+        let counts = |rule: &&Rule| rule.denies == (effect == Effect::Deny) && permissions.view.file.is_none();
+        permissions.rights.rules().filter(counts).filter_map(|rule| Some(acl_in(rule, operations)?.1)).collect()
     }
 
     /// Lets the client list its own transactional names and those that an ACL lets it describe, or all with

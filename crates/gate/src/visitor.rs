@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_audit::Actor;
 use liftbridge_auth::{AccessMode, Identity, Limit, Owner, Source};
-use liftbridge_pool::Place;
+use liftbridge_pool::ConnectionPermit;
 use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
@@ -17,7 +17,7 @@ use crate::credentials::Credentials;
 use crate::gate::{Gate, Shared};
 use crate::logins::{Fingerprint, Login};
 use crate::refusal::Refusal;
-use crate::room::Room;
+use crate::resources::ConnectionResources;
 
 /// How many logins a connection remembers. A proxy sends those of many users over one connection.
 const CALLERS_MAX: usize = 8;
@@ -38,7 +38,7 @@ struct Connection {
     protocol: Protocol,
     /// The client as far as the connection shows it.
     actor: Actor,
-    room: Room,
+    resources: ConnectionResources,
     /// Its place in the quota of its address.
     place: Result<Option<Slot>, Refusal>,
     /// Its places in the quotas of its users.
@@ -54,7 +54,7 @@ impl Gate {
     }
 
     /// Begins to serve a connection that has this place at its listener.
-    pub fn visit_at(&self, place: Option<Place>, Arrival { protocol, transport }: Arrival<'_>) -> Visitor {
+    pub fn visit_at(&self, place: Option<ConnectionPermit>, Arrival { protocol, transport }: Arrival<'_>) -> Visitor {
         let (identity, from, tls) = match transport {
             Transport::Plain(from) => (Identity::anonymous(), Some(from), false),
             Transport::Tls(from, der) => {
@@ -68,11 +68,14 @@ impl Gate {
             Protocol::Nats => "nats",
             Protocol::Kafka => "kafka",
         };
-        let room = Room::new(place, Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())));
+        let resources = ConnectionResources::new(
+            place,
+            Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())),
+        );
         let (actor, (slots, callers)) = (Actor { identity, from, protocol: name, tls }, Default::default());
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
-        Visitor(Arc::new(Connection { gate: self.clone(), protocol, actor, room, place, slots, callers }))
+        Visitor(Arc::new(Connection { gate: self.clone(), protocol, actor, resources, place, slots, callers }))
     }
 
     fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
@@ -171,8 +174,8 @@ impl Visitor {
         &self.0.gate.0
     }
 
-    pub(crate) fn room(&self) -> &Room {
-        &self.0.room
+    pub(crate) fn resources(&self) -> &ConnectionResources {
+        &self.0.resources
     }
 
     pub(crate) fn actor(&self) -> &Actor {
@@ -192,7 +195,8 @@ impl Visitor {
         let is_same =
             |(known, caller): &&Remembered| known.as_ref() == fingerprint && caller.0.client_id.as_deref() == client_id;
         let caller = callers.iter().rev().find(is_same)?.1.clone();
-        let is_valid = caller.0.login.is_fresh(self.gate().uptime()) && caller.check_login(&caller.standing()).is_ok();
+        let is_valid =
+            caller.0.login.is_fresh(self.gate().uptime()) && caller.check_login(&caller.permissions()).is_ok();
         is_valid.then_some(caller)
     }
 
@@ -213,8 +217,8 @@ impl Visitor {
     /// A connection counts for a user from that user's first request on it.
     fn count_connection(&self, caller: &Caller) -> Result<(), Refusal> {
         let place = self.0.place.as_ref().map_err(Clone::clone)?;
-        let standing = caller.standing();
-        for allowance in standing.allowances.of(Limit::Connections) {
+        let permissions = caller.permissions();
+        for allowance in permissions.allowances.of(Limit::Connections) {
             let mut slots = self.0.slots.lock();
             if !slots.iter().chain(place).any(|slot| slot.is_of(allowance)) {
                 let slot = allowance.open(&self.gate().accounts)?;
@@ -227,7 +231,7 @@ impl Visitor {
         }
         // Any other client stays a stranger.
         if caller.is_welcome() {
-            self.0.room.admit(caller.owner())?;
+            self.0.resources.admit(caller.owner())?;
         }
         Ok(())
     }

@@ -7,10 +7,10 @@
 
 mod circumstances;
 mod errors;
-mod group_place;
 mod group_position;
 mod index;
 mod machine;
+mod position_encoding;
 mod record;
 mod replaying;
 mod requests;
@@ -18,8 +18,8 @@ pub mod stored_cursor;
 
 pub use circumstances::Circumstances;
 pub use errors::CursorError;
-pub use group_place::GroupPlace;
 pub use machine::{Cursors, KeptCursor};
+pub use position_encoding::GroupPartition;
 pub use replaying::ConnectionId;
 pub use requests::{
     CursorName, FetchCursor, FoundCursor, InTransaction, InvalidCursorName, PartitionExtent, PositionCorrection,

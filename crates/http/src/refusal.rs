@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use liftbridge_broker::{Classified, ErrorKind, FetchError, PublishError};
 use liftbridge_gate::RefusalKind;
-use liftbridge_ingest_formats::{BadRow, DecompressError, Place, Reach};
+use liftbridge_ingest_formats::{BadRow, DecompressError, InputLocation, Reach};
 use serde::Serialize;
 
 /// How many characters of a client's text an error repeats.
@@ -257,8 +257,8 @@ impl From<BadRow> for Refusal {
         let mut refusal =
             Self::new(if bad.reach == Reach::Size { Code::TooLarge } else { Code::BadRow }, bad.to_string());
         match bad.place {
-            Place::Line(line) => refusal.details.line = Some(line),
-            Place::Byte(byte) => refusal.details.byte = Some(byte),
+            InputLocation::Line(line) => refusal.details.line = Some(line),
+            InputLocation::Byte(byte) => refusal.details.byte = Some(byte),
         }
         (refusal.details.row, refusal.details.column) = (Some(bad.number), bad.column);
         refusal

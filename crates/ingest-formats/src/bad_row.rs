@@ -7,7 +7,7 @@ const SHOWN_CHARACTERS_MAX: usize = 60;
 
 /// A place in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum InputLocation {
     /// A line of text, counted from 1. Titles and the header row count.
     Line(u64),
     /// A byte of a binary format, counted from 0.
@@ -29,7 +29,7 @@ pub enum Reach {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadRow {
     /// Where the fault is.
-    pub place: Place,
+    pub place: InputLocation,
     /// The number of the row among the rows of data, from 1.
     pub number: u64,
     /// The column or field, if the fault is in one.
@@ -43,8 +43,8 @@ pub struct BadRow {
 impl fmt::Display for BadRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.place {
-            Place::Line(line) => write!(f, "line {line}")?,
-            Place::Byte(byte) => write!(f, "row {} at byte {byte}", self.number)?,
+            InputLocation::Line(line) => write!(f, "line {line}")?,
+            InputLocation::Byte(byte) => write!(f, "row {} at byte {byte}", self.number)?,
         }
         if let Some(column) = &self.column {
             write!(f, ", column `{column}`")?;

@@ -14,7 +14,7 @@ pub use csv_file::{CsvFile, CsvReading, Notice};
 pub use exported::{ExportedMessage, time_text};
 pub use lines::{LINE_BYTES_MAX, Lines};
 
-use crate::bad_row::{BadRow, Place, Reach};
+use crate::bad_row::{BadRow, InputLocation, Reach};
 
 /// A message from a file.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum FileError {
 
 impl FileError {
     fn in_line(line: u64, reason: impl Into<String>) -> Self {
-        let (place, reason) = (Place::Line(line), reason.into());
+        let (place, reason) = (InputLocation::Line(line), reason.into());
         Self::Bad(BadRow { place, number: line, column: None, reason, reach: Reach::Rest })
     }
 }

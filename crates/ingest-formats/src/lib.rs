@@ -42,7 +42,7 @@ mod syntax;
 mod testing;
 mod text_decoder;
 
-pub use bad_row::{BadRow, Place, Reach};
+pub use bad_row::{BadRow, InputLocation, Reach};
 pub use csv::{Cells, ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
 pub use decompress::{ContentEncoding, DecompressError, Decompressor};
 pub use file::{

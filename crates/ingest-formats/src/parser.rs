@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 use liftbridge_types::{Header, Message};
 
-use crate::bad_row::{BadRow, Fault, Place, Reach, shown};
+use crate::bad_row::{BadRow, Fault, InputLocation, Reach, shown};
 use crate::csv::Csv;
 use crate::json::Json;
 use crate::key_field;
@@ -58,7 +58,7 @@ pub struct Parser {
     /// How many rows were read, and where in `input` the last one begins.
     row_count: u64,
     row_at: usize,
-    header_place: Option<Place>,
+    header_place: Option<InputLocation>,
     pushed_bytes: u64,
     made_bytes: u64,
     draft: Draft,
@@ -220,12 +220,12 @@ impl Parser {
     }
 
     /// Where the row begins that [`Parser::next_row`] has just given.
-    pub fn place_of_last(&mut self) -> Place {
+    pub fn place_of_last(&mut self) -> InputLocation {
         self.place_at(self.row_at)
     }
 
     /// Where the header row of CSV begins, once it is read.
-    pub fn place_of_header(&self) -> Option<Place> {
+    pub fn place_of_header(&self) -> Option<InputLocation> {
         self.header_place
     }
 
@@ -321,10 +321,10 @@ impl Parser {
         BadRow { place: self.place_at(self.row_at), number: self.row_count, column, reason, reach }
     }
 
-    fn place_at(&mut self, position: usize) -> Place {
+    fn place_at(&mut self, position: usize) -> InputLocation {
         match self.decoder {
-            Some(_) => Place::Line(self.lines.line_at(&self.input, position)),
-            None => Place::Byte(self.dropped + position as u64),
+            Some(_) => InputLocation::Line(self.lines.line_at(&self.input, position)),
+            None => InputLocation::Byte(self.dropped + position as u64),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
 use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
-use liftbridge_pool::{Entrance, Place};
+use liftbridge_pool::{ConnectionPermit, Entrance};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -163,7 +163,7 @@ impl Reception {
 
     fn admit(self: &Arc<Self>, stream: TcpStream, listener: usize, peer: SocketAddr) {
         // A client without a place may stay for its login, which can show that it is another user.
-        let may_stay = |place: &Place| !place.is_refused() || self.context.gate.heeds_credentials();
+        let may_stay = |place: &ConnectionPermit| !place.is_refused() || self.context.gate.heeds_credentials();
         let Some(place) = self.entrance.arrive(peer.ip()).filter(may_stay) else {
             return Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
         };
@@ -180,7 +180,7 @@ impl Reception {
         }));
     }
 
-    async fn receive(&self, mut stream: TcpStream, place: Place, listener: usize, peer: SocketAddr) {
+    async fn receive(&self, mut stream: TcpStream, place: ConnectionPermit, listener: usize, peer: SocketAddr) {
         let _ = stream.set_nodelay(true);
         let session = |transport: Transport<'_>| {
             let visitor = self.context.gate.visit_at(Some(place), Arrival { protocol: Protocol::Kafka, transport });

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Identity;
 use liftbridge_gate::{Arrival, Gate, Protocol, Visitor};
-use liftbridge_pool::Place;
+use liftbridge_pool::ConnectionPermit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Sleep;
@@ -60,7 +60,7 @@ pub struct Connection {
     /// `None` once the first bytes show that the client does not speak HTTP/2.
     pings: Option<PingWatch>,
     /// `None` on the local socket.
-    place: Option<Place>,
+    place: Option<ConnectionPermit>,
     valve: Valve,
 }
 
@@ -105,7 +105,7 @@ impl Connection {
     }
 
     /// The same connection with this place at its listener.
-    pub fn at(self, place: Place) -> Self {
+    pub fn at(self, place: ConnectionPermit) -> Self {
         Self { place: Some(place), ..self }
     }
 
@@ -115,7 +115,8 @@ impl Connection {
     }
 
     fn poll_through_valve(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let bytes_max = ready!(self.valve.poll_open(context, self.place.as_ref().is_some_and(Place::is_stranger)));
+        let bytes_max =
+            ready!(self.valve.poll_open(context, self.place.as_ref().is_some_and(ConnectionPermit::is_stranger)));
         let filled_before = buffer.filled().len();
         let mut read =
             |buffer: &mut ReadBuf<'_>| on_stream!(&mut self.transport, |it| Pin::new(it).poll_read(context, buffer));

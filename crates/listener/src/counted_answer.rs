@@ -53,14 +53,14 @@ pub enum WhenFull {
 }
 
 /// The room of one piece.
-struct Room {
+struct ChunkPermit {
     claim: Claim,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
 struct Piece {
     bytes: Bytes,
-    _room: Room,
+    _room: ChunkPermit,
 }
 
 impl AsRef<[u8]> for Piece {
@@ -76,7 +76,7 @@ pub struct CountedAnswer<B, H> {
     /// It holds nothing. The claims of the pieces are made from it.
     claim: Claim,
     when_full: WhenFull,
-    waiting: Option<BoxFuture<'static, Room>>,
+    waiting: Option<BoxFuture<'static, ChunkPermit>>,
     _held: H,
 }
 
@@ -87,7 +87,7 @@ impl<B, H> CountedAnswer<B, H> {
     }
 
     /// `None` if nothing has to be set aside for the next piece.
-    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Option<Room>> {
+    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Option<ChunkPermit>> {
         let WhenFull::Wait(Turn(turn)) = &self.when_full else { return Poll::Ready(None) };
         if self.waiting.is_none() && self.claim.pool().is_roomy() {
             return Poll::Ready(None);
@@ -99,7 +99,7 @@ impl<B, H> CountedAnswer<B, H> {
     }
 }
 
-async fn wait_for_room(mut claim: Claim, turn: Arc<Semaphore>) -> Room {
+async fn wait_for_room(mut claim: Claim, turn: Arc<Semaphore>) -> ChunkPermit {
     let reporter = claim.another();
     let report = async {
         tokio::time::sleep(QUIET_WAIT).await;
@@ -112,7 +112,7 @@ async fn wait_for_room(mut claim: Claim, turn: Arc<Semaphore>) -> Room {
         () = claim.resize(PIECE_BYTES) => None,
         never = report => never,
     };
-    Room { claim, _turn: turn }
+    ChunkPermit { claim, _turn: turn }
 }
 
 impl<B: Body<Data = Bytes> + Unpin, H: Unpin> Body for CountedAnswer<B, H> {
@@ -127,7 +127,7 @@ impl<B: Body<Data = Bytes> + Unpin, H: Unpin> Body for CountedAnswer<B, H> {
             Some(Ok(bytes)) if bytes.len() > SMALL_BYTES || matches!(this.when_full, WhenFull::Wait(_)) => bytes,
             other => return Poll::Ready(other.map(|frame| Ok(frame.map_or_else(|it| it, Frame::data)))),
         };
-        let mut room = room.unwrap_or_else(|| Room { claim: this.claim.another(), _turn: None });
+        let mut room = room.unwrap_or_else(|| ChunkPermit { claim: this.claim.another(), _turn: None });
         if let WhenFull::End(trailers) = this.when_full
             && !room.claim.try_resize(bytes.len())
         {

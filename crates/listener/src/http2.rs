@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto;
-use liftbridge_pool::{Place, Turns};
+use liftbridge_pool::{ConnectionPermit, SchedulerHandle};
 use tokio_util::task::TaskTracker;
 
 /// The largest frame. It is larger than the protocol's default of 16 KiB, which saves work on fast connections, and
@@ -78,12 +78,12 @@ impl Http2Bounds {
 pub struct CallExecutor {
     tasks: TaskTracker,
     calls: TaskTracker,
-    turns: Option<Turns>,
+    turns: Option<SchedulerHandle>,
 }
 
 impl CallExecutor {
     /// Its `calls` run among `tasks`. Those of a client with a `place` take turns with the calls of other users.
-    pub fn new(tasks: &TaskTracker, calls: &TaskTracker, place: Option<&Place>) -> Self {
+    pub fn new(tasks: &TaskTracker, calls: &TaskTracker, place: Option<&ConnectionPermit>) -> Self {
         Self { tasks: tasks.clone(), calls: calls.clone(), turns: place.map(|place| place.turns().clone()) }
     }
 }

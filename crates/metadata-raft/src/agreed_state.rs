@@ -4,7 +4,7 @@ use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 
 use crate::cluster_state::ClusterState;
 use crate::log_index::LogIndex;
-use crate::standing::RaftProgress;
+use crate::raft_status::RaftProgress;
 
 /// A state and the last entry it contains.
 #[derive(Debug)]

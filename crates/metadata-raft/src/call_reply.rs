@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::admission::{Admitted, JoinRefusal};
+use crate::raft_status::ControllerAddress;
 use crate::sessions::HeartbeatAnswer;
-use crate::standing::ControllerAddress;
 
 /// The answer to a server that asks to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,13 +31,13 @@ mod proposal;
 mod raft_log;
 mod raft_logger;
 mod raft_node;
+mod raft_status;
 mod raft_storage;
 mod rejection;
 mod reserve;
 mod scrub;
 mod sessions;
 mod snapshot_store;
-mod standing;
 mod state;
 mod stored_level;
 mod stream_counts;
@@ -74,10 +74,10 @@ pub use placement::Load;
 pub use proposal::{ProposalOutcome, ProposalReply, ProposeError, Unavailable};
 pub use raft_log::RaftLogError;
 pub use raft_node::{Ports, SendMessage};
+pub use raft_status::{CONTROLLER_LEASE, ControllerAddress, Part, RaftProgress, RaftStatus};
 pub use raft_storage::OpenMetadataError;
 pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
-pub use standing::{CONTROLLER_LEASE, ControllerAddress, Part, RaftProgress, Standing};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
     ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, LinkEntry, Linked, LinkedPartition, Links, Loss,

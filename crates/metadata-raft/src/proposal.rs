@@ -5,8 +5,8 @@ use std::fmt;
 use thiserror::Error;
 
 use crate::log_index::LogIndex;
+use crate::raft_status::ControllerAddress;
 use crate::rejection::Rejection;
-use crate::standing::ControllerAddress;
 
 /// A command was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -34,8 +34,8 @@ use crate::log_index::LogIndex;
 use crate::proposal::{ProposalReply, Unavailable};
 use crate::raft_log::PersistError;
 use crate::raft_logger::raft_logger;
+use crate::raft_status::RaftStatus;
 use crate::raft_storage::{InstallSnapshotError, OpenMetadataError, REJOIN, RaftStorage};
-use crate::standing::Standing;
 
 use controlling::PendingJoin;
 use feature_level::SnapshotLevels;
@@ -94,7 +94,7 @@ pub struct Ports {
     /// Sends a message to another server. The message may be lost.
     pub send: SendMessage,
     /// Receives this server's role each time it changes.
-    pub stand: Box<dyn FnMut(&Standing) + Send>,
+    pub stand: Box<dyn FnMut(&RaftStatus) + Send>,
 }
 
 impl Ports {
@@ -184,7 +184,7 @@ pub(crate) struct RaftNode {
     /// The other broker that led most recently, since this server last led.
     predecessor: Option<BrokerId>,
     joins: VecDeque<PendingJoin>,
-    standing: Option<Standing>,
+    raft_status: Option<RaftStatus>,
 }
 
 impl RaftNode {
@@ -239,7 +239,7 @@ impl RaftNode {
             controls: false,
             predecessor: None,
             joins: VecDeque::new(),
-            standing: None,
+            raft_status: None,
         };
         let failed = |failure: NodeFailure| OpenMetadataError::Raft { reason: failure.to_string() };
         node.set_election_timeout();
@@ -268,8 +268,8 @@ impl RaftNode {
     /// Replaces the ports. The new ports receive this server's present role.
     pub(crate) fn connect(&mut self, ports: Ports) {
         self.ports = ports;
-        self.standing = None;
-        self.tell_standing();
+        self.raft_status = None;
+        self.publish_raft_status();
     }
 
     /// Proposes an encoded command. [`RaftNode::drive`] stores it together with all commands proposed before that

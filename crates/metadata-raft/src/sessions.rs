@@ -17,7 +17,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 
 use crate::command::{BrokerLife, Command};
 use crate::log_index::LogIndex;
-use crate::standing::CONTROLLER_LEASE;
+use crate::raft_status::CONTROLLER_LEASE;
 use crate::state::{Broker, Brokers};
 
 /// The longest session. It limits how long a partition can wait for a new leader, whatever timeout a broker

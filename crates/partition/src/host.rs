@@ -63,7 +63,7 @@ struct Pools {
 
 /// A place under the limit on subscriptions, until it is dropped.
 #[derive(Debug)]
-pub struct SubscriptionPlace {
+pub struct SubscriptionPermit {
     _claim: liftbridge_pool::Claim,
 }
 
@@ -190,10 +190,10 @@ impl PartitionHost {
     ///
     /// # Errors
     /// When the server has as many as it allows, or the owner has its share.
-    pub fn admit_subscription(&self, owner: Option<&Owner>) -> Result<SubscriptionPlace, SubscribeError> {
+    pub fn admit_subscription(&self, owner: Option<&Owner>) -> Result<SubscriptionPermit, SubscribeError> {
         let limit = self.server.limits.subscriptions_max;
         let claim = self.server.admit_subscription(owner).ok_or(SubscribeError::TooManySubscriptions { limit })?;
-        Ok(SubscriptionPlace { _claim: claim })
+        Ok(SubscriptionPermit { _claim: claim })
     }
 
     /// The metrics of partitions and subscriptions.

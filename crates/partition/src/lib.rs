@@ -57,7 +57,7 @@ pub use errors::{
 };
 pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
 pub use handle::{Completion, Handover};
-pub use host::{PartitionHost, SharedFiles, SubscriptionPlace};
+pub use host::{PartitionHost, SharedFiles, SubscriptionPermit};
 pub use host_config::{HostConfig, SyncRules};
 pub use housekeeping::retention_limits;
 pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};

@@ -14,9 +14,9 @@ use tonic::{Status, Streaming};
 
 use crate::convert::{self, Routes};
 use crate::dial::Requests;
-use crate::outbox::{Lane, Outbox, OutboxBounds};
+use crate::outbox::{Outbox, OutboxBounds, Priority};
 
-/// All forwarded messages use one lane. It has no limit of its own: the broker's admission limits the messages that
+/// All forwarded messages use one queue. It has no limit of its own: the broker's admission limits the messages that
 /// wait for an answer, and these are among them.
 const BOUNDS: OutboxBounds =
     OutboxBounds { raft_bytes_max: 0, answers_bytes_max: 0, batches_bytes_max: usize::MAX, frames_bytes_max: 0 };
@@ -42,7 +42,7 @@ impl Forwarder {
         let bytes = request.payload_bytes();
         let number = self.latest.fetch_add(1, Ordering::Relaxed);
         self.pending.lock().insert(number, reply);
-        if self.outbox.push(Lane::Batches, convert::forwarded(request, number), bytes).is_err() {
+        if self.outbox.push(Priority::Batches, convert::forwarded(request, number), bytes).is_err() {
             self.answer(number, Err(PublishError::NotLeader));
         }
     }

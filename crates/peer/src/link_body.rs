@@ -178,7 +178,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::outbox::{Lane, Outbox, OutboxBounds};
+    use crate::outbox::{Outbox, OutboxBounds, Priority};
     use crate::testing::{append, raft};
 
     /// The chunks in which these messages are sent.
@@ -193,7 +193,7 @@ mod tests {
         let outbox = Arc::new(Outbox::new(bounds));
         let mut body = LinkBody::new(outbox.connect());
         for message in messages {
-            outbox.push(Lane::Batches, message.clone(), 0).unwrap();
+            outbox.push(Priority::Batches, message.clone(), 0).unwrap();
         }
         let mut context = Context::from_waker(std::task::Waker::noop());
         let mut chunks = Vec::new();

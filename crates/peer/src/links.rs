@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use crate::dial::{Dialer, PeerConnection};
 use crate::link::Link;
 use crate::metrics::PEER_MESSAGES_DROPPED;
-use crate::outbox::{Lane, NotTaken};
+use crate::outbox::{NotTaken, Priority};
 use crate::pairs::Pairs;
 
 /// The approximate size of a message without its payload.
@@ -57,10 +57,10 @@ impl Links {
     }
 
     /// Sends a message, or drops it if it cannot be sent now. Returns whether it was accepted. Never waits.
-    pub(crate) fn send(&self, to: &BrokerId, lane: Lane, message: v1::LinkMessage) -> bool {
+    pub(crate) fn send(&self, to: &BrokerId, priority: Priority, message: v1::LinkMessage) -> bool {
         let bytes = payload_bytes(&message) + MESSAGE_OVERHEAD_BYTES;
         let taken = match self.links.read().get(to) {
-            Some(link) => link.outbox.push(lane, message, bytes),
+            Some(link) => link.outbox.push(priority, message, bytes),
             None => Err(NotTaken::Down),
         };
         if let Err(reason) = taken {

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, Waker};
 use futures_util::Stream;
 use parking_lot::Mutex;
 
-/// The priority of a message. All messages of a lane are sent before any message of the next lane. Messages of one
-/// lane keep their order.
+/// The priority of a message. All messages of a priority are sent before any message of the next priority. Messages of
+/// one priority keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lane {
+pub(crate) enum Priority {
     /// Messages of the metadata's raft group. They are small, and a late one can cause an election.
     Raft,
     /// Messages from a follower to its leader. They are small, and publishers wait for them.
@@ -33,7 +33,7 @@ pub(crate) enum NotTaken {
     Full,
 }
 
-/// How many bytes may wait in each lane. An empty lane accepts one message of any size.
+/// How many bytes may wait in the queue of each priority. An empty queue accepts one message of any size.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutboxBounds {
     pub(crate) raft_bytes_max: usize,
@@ -43,12 +43,12 @@ pub(crate) struct OutboxBounds {
 }
 
 impl OutboxBounds {
-    fn of(&self, lane: Lane) -> usize {
-        match lane {
-            Lane::Raft => self.raft_bytes_max,
-            Lane::Answers => self.answers_bytes_max,
-            Lane::Batches => self.batches_bytes_max,
-            Lane::Frames => self.frames_bytes_max,
+    fn of(&self, priority: Priority) -> usize {
+        match priority {
+            Priority::Raft => self.raft_bytes_max,
+            Priority::Answers => self.answers_bytes_max,
+            Priority::Batches => self.batches_bytes_max,
+            Priority::Frames => self.frames_bytes_max,
         }
     }
 }
@@ -70,7 +70,7 @@ struct PeerQueue<T> {
     /// The number of the connection that gets the messages; `None` while there is none.
     connection: Option<u64>,
     connections: u64,
-    lanes: [Queue<T>; LANES],
+    queues: [Queue<T>; LANES],
     waker: Option<Waker>,
 }
 
@@ -85,24 +85,24 @@ pub(crate) struct Outbox<T> {
 impl<T> Outbox<T> {
     /// An empty outbox without a connection.
     pub(crate) fn new(bounds: OutboxBounds) -> Self {
-        let waiting = PeerQueue { connection: None, connections: 0, lanes: Default::default(), waker: None };
+        let waiting = PeerQueue { connection: None, connections: 0, queues: Default::default(), waker: None };
         Self { bounds, waiting: Mutex::new(waiting) }
     }
 
-    /// Puts a message of about `bytes` bytes into its lane.
-    pub(crate) fn push(&self, lane: Lane, message: T, bytes: usize) -> Result<(), NotTaken> {
+    /// Puts a message of about `bytes` bytes into the queue of its priority.
+    pub(crate) fn push(&self, priority: Priority, message: T, bytes: usize) -> Result<(), NotTaken> {
         let mut waiting = self.waiting.lock();
         if waiting.connection.is_none() {
             return Err(NotTaken::Down);
         }
-        let [raft, answers, batches, frames] = &mut waiting.lanes;
-        let queue = match lane {
-            Lane::Raft => raft,
-            Lane::Answers => answers,
-            Lane::Batches => batches,
-            Lane::Frames => frames,
+        let [raft, answers, batches, frames] = &mut waiting.queues;
+        let queue = match priority {
+            Priority::Raft => raft,
+            Priority::Answers => answers,
+            Priority::Batches => batches,
+            Priority::Frames => frames,
         };
-        if !queue.messages.is_empty() && queue.bytes.saturating_add(bytes) > self.bounds.of(lane) {
+        if !queue.messages.is_empty() && queue.bytes.saturating_add(bytes) > self.bounds.of(priority) {
             return Err(NotTaken::Full);
         }
         queue.messages.push_back((message, bytes));
@@ -119,13 +119,13 @@ impl<T> Outbox<T> {
     pub(crate) fn disconnect(&self) -> Vec<T> {
         let mut waiting = self.waiting.lock();
         waiting.connection = None;
-        let lanes: [Queue<T>; LANES] = std::mem::take(&mut waiting.lanes);
+        let queues: [Queue<T>; LANES] = std::mem::take(&mut waiting.queues);
         let former = waiting.waker.take();
         drop(waiting);
         if let Some(former) = former {
             former.wake();
         }
-        lanes.into_iter().flat_map(|queue| queue.messages).map(|(message, _)| message).collect()
+        queues.into_iter().flat_map(|queue| queue.messages).map(|(message, _)| message).collect()
     }
 
     /// Starts to accept messages for a new connection. The connection before gets no more of them.
@@ -155,7 +155,7 @@ impl<T> Stream for Outgoing<T> {
         if waiting.connection != Some(self.connection) {
             return Poll::Ready(None);
         }
-        for queue in &mut waiting.lanes {
+        for queue in &mut waiting.queues {
             if let Some((message, bytes)) = queue.messages.pop_front() {
                 queue.bytes = queue.bytes.saturating_sub(bytes);
                 return Poll::Ready(Some(message));
@@ -204,16 +204,16 @@ mod tests {
         let outbox = outbox(100);
         let mut outgoing = outbox.connect();
         let sent = [
-            (Lane::Frames, "frame 1"),
-            (Lane::Batches, "batch 1"),
-            (Lane::Answers, "answer 1"),
-            (Lane::Batches, "batch 2"),
-            (Lane::Raft, "raft 1"),
-            (Lane::Answers, "answer 2"),
-            (Lane::Raft, "raft 2"),
+            (Priority::Frames, "frame 1"),
+            (Priority::Batches, "batch 1"),
+            (Priority::Answers, "answer 1"),
+            (Priority::Batches, "batch 2"),
+            (Priority::Raft, "raft 1"),
+            (Priority::Answers, "answer 2"),
+            (Priority::Raft, "raft 2"),
         ];
-        for (lane, message) in sent {
-            outbox.push(lane, message, 1).unwrap();
+        for (priority, message) in sent {
+            outbox.push(priority, message, 1).unwrap();
         }
         assert_eq!(all(&mut outgoing), ["raft 1", "raft 2", "answer 1", "answer 2", "batch 1", "batch 2", "frame 1"]);
     }
@@ -222,32 +222,32 @@ mod tests {
     fn a_full_lane_takes_no_more_and_the_others_do() {
         let outbox = outbox(10);
         let mut outgoing = outbox.connect();
-        outbox.push(Lane::Batches, "6", 6).unwrap();
-        assert_eq!(outbox.push(Lane::Batches, "5", 5), Err(NotTaken::Full));
-        outbox.push(Lane::Batches, "4", 4).unwrap();
-        assert_eq!(outbox.push(Lane::Batches, "1", 1), Err(NotTaken::Full));
-        outbox.push(Lane::Raft, "raft", 10).unwrap();
+        outbox.push(Priority::Batches, "6", 6).unwrap();
+        assert_eq!(outbox.push(Priority::Batches, "5", 5), Err(NotTaken::Full));
+        outbox.push(Priority::Batches, "4", 4).unwrap();
+        assert_eq!(outbox.push(Priority::Batches, "1", 1), Err(NotTaken::Full));
+        outbox.push(Priority::Raft, "raft", 10).unwrap();
         assert_eq!(all(&mut outgoing), ["raft", "6", "4"]);
-        outbox.push(Lane::Batches, "1", 1).unwrap();
+        outbox.push(Priority::Batches, "1", 1).unwrap();
     }
 
     #[test]
     fn a_message_larger_than_its_lane_is_taken_when_nothing_waits() {
         let outbox = outbox(10);
         let mut outgoing = outbox.connect();
-        outbox.push(Lane::Batches, "11", 11).unwrap();
-        assert_eq!(outbox.push(Lane::Batches, "1", 1), Err(NotTaken::Full));
+        outbox.push(Priority::Batches, "11", 11).unwrap();
+        assert_eq!(outbox.push(Priority::Batches, "1", 1), Err(NotTaken::Full));
         assert_eq!(all(&mut outgoing), ["11"]);
     }
 
     #[test]
     fn no_message_is_taken_or_kept_without_a_connection() {
         let outbox = outbox(10);
-        assert_eq!(outbox.push(Lane::Raft, "early", 1), Err(NotTaken::Down));
+        assert_eq!(outbox.push(Priority::Raft, "early", 1), Err(NotTaken::Down));
         let first = outbox.connect();
-        outbox.push(Lane::Raft, "lost", 1).unwrap();
+        outbox.push(Priority::Raft, "lost", 1).unwrap();
         drop(first);
-        assert_eq!(outbox.push(Lane::Raft, "between", 1), Err(NotTaken::Down));
+        assert_eq!(outbox.push(Priority::Raft, "between", 1), Err(NotTaken::Down));
         let mut second = outbox.connect();
         assert_eq!(all(&mut second), Vec::<&str>::new());
     }
@@ -257,10 +257,10 @@ mod tests {
         let outbox = outbox(10);
         let mut former = outbox.connect();
         let mut current = outbox.connect();
-        outbox.push(Lane::Raft, "raft", 1).unwrap();
+        outbox.push(Priority::Raft, "raft", 1).unwrap();
         assert_eq!(former.next().now_or_never(), Some(None));
         drop(former);
         assert_eq!(all(&mut current), ["raft"]);
-        outbox.push(Lane::Raft, "raft", 1).unwrap();
+        outbox.push(Priority::Raft, "raft", 1).unwrap();
     }
 }

@@ -21,7 +21,7 @@ use crate::dial::{DialError, PeerConnection};
 use crate::inbox::Inbox;
 use crate::links::Links;
 use crate::local::LocalPeer;
-use crate::outbox::Lane;
+use crate::outbox::Priority;
 use crate::wire_calls::{Share, WireCall, rpcs};
 
 /// Joining needs a commit in the metadata log.
@@ -45,9 +45,9 @@ impl LinkedPeers {
 
 impl PartitionLinks for LinkedPeers {
     fn send(&self, to: &BrokerId, message: PartitionMessage) {
-        let lane = lane(&message.message.body);
+        let priority = priority(&message.message.body);
         let wire = convert::wire_partition_message(message);
-        self.links.send(to, lane, v1::LinkMessage { message: Some(Message::Replication(wire)) });
+        self.links.send(to, priority, v1::LinkMessage { message: Some(Message::Replication(wire)) });
     }
 
     fn is_linked(&self, to: &BrokerId) -> bool {
@@ -76,7 +76,7 @@ impl Peers for LinkedPeers {
     }
 
     fn send_metadata(&self, to: &BrokerId, message: Bytes) {
-        self.links.send(to, Lane::Raft, v1::LinkMessage { message: Some(Message::Raft(message)) });
+        self.links.send(to, Priority::Raft, v1::LinkMessage { message: Some(Message::Raft(message)) });
     }
 
     fn join(&self, address: &str, request: Join) -> PeerFuture<'_, JoinAnswer> {
@@ -124,21 +124,21 @@ impl PeerFrames for LinkedPeers {
     }
 
     fn send(&self, to: &BrokerId, frame: Bytes) -> bool {
-        self.links.send(to, Lane::Frames, v1::LinkMessage { message: Some(Message::Endpoint(frame)) })
+        self.links.send(to, Priority::Frames, v1::LinkMessage { message: Some(Message::Endpoint(frame)) })
     }
 }
 
-/// The lane of a replication message. Messages of a follower go before the batches of a leader. Each server is one of
-/// the two in a partition, so its messages keep their order.
-fn lane(body: &Body) -> Lane {
+/// The priority of a replication message. Messages of a follower go before the batches of a leader. Each server is one
+/// of the two in a partition, so its messages keep their order.
+fn priority(body: &Body) -> Priority {
     match body {
-        Body::Position { .. } | Body::Progress { .. } | Body::Fenced | Body::Damaged { .. } => Lane::Answers,
+        Body::Position { .. } | Body::Progress { .. } | Body::Fenced | Body::Damaged { .. } => Priority::Answers,
         Body::Begin
         | Body::EpochEnd { .. }
         | Body::Reset { .. }
         | Body::Append { .. }
         | Body::Trimmed { .. }
-        | Body::Repair { .. } => Lane::Batches,
+        | Body::Repair { .. } => Priority::Batches,
     }
 }
 

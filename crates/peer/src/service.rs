@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, stream};
 use liftbridge_broker::calls::{
-    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForCoordinator, ForLeader, Prepare, Propose,
+    AskAccessStatus, AskCommitted, AskExtent, AskGroupStreams, AskReport, ForCoordinator, ForLeader, Prepare, Propose,
     WriteMarkers,
 };
 use liftbridge_broker::{FetchCursor, Heartbeat, KafkaOffsetChanges, PositionCorrection, SetCursor, UnreadPartitions};
 use liftbridge_listener::deadline;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::peer_server::Peer;
-use liftbridge_transactions::{ChangeName, EndTransaction, JoinTransaction, ListNames, OpenName, Standing};
+use liftbridge_transactions::{AskOutcome, ChangeName, EndTransaction, JoinTransaction, ListNames, OpenName};
 use liftbridge_types::BrokerId;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};

@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
 
 use crate::convert;
-use crate::outbox::Lane;
+use crate::outbox::Priority;
 use crate::pairs::LinkEvent;
 use crate::peers::LinkedPeers;
 use crate::{ClusterSecret, PeerConfig, PeerNetwork, PeerTls};
@@ -200,8 +200,8 @@ impl Node {
         self.peers.set_peers(&peers.collect::<BTreeMap<_, _>>());
     }
 
-    pub(crate) fn send(&self, to: &str, lane: Lane, message: v1::LinkMessage) {
-        self.peers.links.send(&id(to), lane, message);
+    pub(crate) fn send(&self, to: &str, priority: Priority, message: v1::LinkMessage) {
+        self.peers.links.send(&id(to), priority, message);
     }
 
     /// The next thing that it receives.

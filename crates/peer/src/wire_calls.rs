@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_broker::calls::{
-    AskCommitted, AskExtent, AskGroupStreams, AskReport, AskStanding, ForCoordinator, ForLeader, PeerCall, Propose,
+    AskAccessStatus, AskCommitted, AskExtent, AskGroupStreams, AskReport, ForCoordinator, ForLeader, PeerCall, Propose,
 };
 use liftbridge_broker::{
-    AccessStanding, Command, FetchCursor, FetchError, Heartbeat, HeartbeatAnswer, KafkaGroupsError, KafkaOffsetChanges,
+    AccessStatus, Command, FetchCursor, FetchError, Heartbeat, HeartbeatAnswer, KafkaGroupsError, KafkaOffsetChanges,
     PositionCorrection, ProposeAnswer, SetCursor, UnreadPartitions,
 };
 use liftbridge_proto::v1;
@@ -30,7 +30,7 @@ macro_rules! rpcs {
             FetchCursor fetch_cursor: ForCoordinator<FetchCursor>;
             Fetch fetch: ForLeader;
             Unread tell_unread: UnreadPartitions;
-            Standing fetch_access_standing: AskStanding;
+            AccessStatus fetch_access_standing: AskAccessStatus;
             Report report: AskReport;
             Committed fetch_committed: AskCommitted;
             GroupStreams fetch_group_streams: AskGroupStreams;
@@ -38,7 +38,7 @@ macro_rules! rpcs {
             OpenName open_name: OpenName;
             JoinTransaction join_transaction: JoinTransaction;
             EndTransaction end_transaction: EndTransaction;
-            TransactionStanding fetch_transaction_standing: Standing;
+            TransactionOutcome fetch_transaction_standing: AskOutcome;
             ListNames list_names: ListNames;
             ChangeName change_name: ChangeName;
             Prepare prepare: Prepare;
@@ -245,15 +245,15 @@ impl WireCall for UnreadPartitions {
     }
 }
 
-impl WireCall for AskStanding {
+impl WireCall for AskAccessStatus {
     wire! { AccessStandingRequest -> AccessStanding;
         |Self { version_min }| v1::AccessStandingRequest { version_min };
-        |AccessStanding { version, policy_file, audit_trouble }| {
+        |AccessStatus { version, policy_file, audit_trouble }| {
             v1::AccessStanding { version, policy_file, audit_trouble }
         };
         |_, wire| Ok(Self { version_min: wire.version_min });
         |v1::AccessStanding { version, policy_file, audit_trouble }| {
-            Ok(AccessStanding { version, policy_file, audit_trouble })
+            Ok(AccessStatus { version, policy_file, audit_trouble })
         };
     }
 }

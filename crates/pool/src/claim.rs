@@ -132,7 +132,7 @@ impl Claim {
         .await;
         wait.ticket = None;
         match grant {
-            Grant::Room(amount) => self.of_pool += amount,
+            Grant::Amount(amount) => self.of_pool += amount,
             Grant::Overdraft => self.has_overdraft = true,
         }
         self.size = size;
@@ -161,7 +161,7 @@ impl Claim {
     fn give_back_beyond(&mut self, size: usize) {
         let to_pool = self.of_pool.saturating_sub(size.saturating_sub(self.of_allowance));
         if to_pool > 0 {
-            self.pool.change(&self.holder, |ledger, holder| ledger.give_back(holder, Grant::Room(to_pool)));
+            self.pool.change(&self.holder, |ledger, holder| ledger.give_back(holder, Grant::Amount(to_pool)));
             self.of_pool -= to_pool;
         }
         if let Some(Allowance(free)) = self.allowance.as_ref().filter(|_| self.of_allowance > size) {

@@ -74,7 +74,7 @@ struct Strangers {
 
 /// The place of one connection. Cheap to clone. It is free again when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct Place(Arc<Seat>);
+pub struct ConnectionPermit(Arc<Seat>);
 
 #[derive(Debug)]
 struct Seat {
@@ -138,12 +138,12 @@ impl Entrance {
     }
 
     /// The place of a new connection. `None` = it has to be closed at once.
-    pub fn arrive(&self, from: IpAddr) -> Option<Place> {
+    pub fn arrive(&self, from: IpAddr) -> Option<ConnectionPermit> {
         let Shared { config, admitted, .. } = &*self.0;
         let (address, is_open, pushed_out) = (Owner::at(from), (config.is_open)(), CancellationToken::new());
         let claim = is_open.then(|| admitted.try_take(Some(&address), 1)).flatten();
         let number = if claim.is_some() { 0 } else { self.add_stranger(&address, is_open, &pushed_out)? };
-        Some(Place(Arc::new(Seat {
+        Some(ConnectionPermit(Arc::new(Seat {
             entrance: self.clone(),
             turns: config.lanes.of(&address),
             address,
@@ -205,7 +205,7 @@ impl Strangers {
     }
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Whether the connection has not been admitted for a user, or for its address.
     pub fn is_stranger(&self) -> bool {
         !self.0.is_admitted.load(Ordering::Acquire)
@@ -323,11 +323,11 @@ mod tests {
         })
     }
 
-    fn arrive(entrance: &Entrance, host: u8) -> Option<Place> {
+    fn arrive(entrance: &Entrance, host: u8) -> Option<ConnectionPermit> {
         entrance.arrive([10, 0, 0, host].into())
     }
 
-    fn is_pushed_out(place: &Place) -> bool {
+    fn is_pushed_out(place: &ConnectionPermit) -> bool {
         place.until_pushed_out().now_or_never().is_some()
     }
 
@@ -393,7 +393,7 @@ mod tests {
     fn without_logins_the_address_takes_the_users_place() {
         let entrance = entrance(true);
         let places = Vec::from_iter(std::iter::from_fn(|| arrive(&entrance, 1)));
-        assert_eq!(places.iter().map(Place::is_refused).collect::<Vec<_>>()[7..], [false, true, true]);
+        assert_eq!(places.iter().map(ConnectionPermit::is_refused).collect::<Vec<_>>()[7..], [false, true, true]);
         assert!(!arrive(&entrance, 2).unwrap().is_stranger());
         assert!(places[8].admit(&Owner::user("ada")).is_ok(), "a login shows that it is another client");
         assert!(places[0].admit(&Owner::user("ada")).is_ok());

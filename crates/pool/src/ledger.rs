@@ -17,7 +17,7 @@ pub(crate) type Ticket = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grant {
     /// The amount that it has asked for.
-    Room(usize),
+    Amount(usize),
     /// The right to grow without any room. Requests that have arrived in part would otherwise wait for each other.
     Overdraft,
 }
@@ -111,7 +111,7 @@ impl Ledger {
     pub(crate) fn give_back(&mut self, holder: &Holder, grant: Grant) {
         let Some(account) = self.accounts.get_mut(holder) else { return };
         match grant {
-            Grant::Room(amount) => {
+            Grant::Amount(amount) => {
                 let excess = amount.min(account.excess);
                 account.excess -= excess;
                 self.excess -= excess;
@@ -182,7 +182,7 @@ impl Ledger {
         let Some(account) = self.accounts.get_mut(holder) else { return false };
         let Some((ticket, waiter)) = account.line.pop_first() else { return false };
         match grant {
-            Grant::Room(amount) => self.take(holder, amount),
+            Grant::Amount(amount) => self.take(holder, amount),
             Grant::Overdraft => {
                 account.has_overdraft = true;
                 self.overdrafts += 1;
@@ -200,7 +200,7 @@ impl Ledger {
         // An amount that can never fit gets through alone, and other users' small ones cannot starve it.
         let goes_alone = !may_overdraw && share.held == 0 && share.used < share.size;
         if goes_alone || self.fits(share, *amount) {
-            return Some(Grant::Room(*amount));
+            return Some(Grant::Amount(*amount));
         }
         (*may_overdraw && !account.has_overdraft && self.overdrafts < OVERDRAFTS_MAX).then_some(Grant::Overdraft)
     }
@@ -246,7 +246,7 @@ mod tests {
         let ledger = &mut Ledger::new(96, 32);
         ledger.force(&user(0), 1000);
         assert_eq!([0, 1].map(|holder| fill(ledger, holder)), [0, 16]);
-        ledger.give_back(&user(0), Grant::Room(1000 - 96));
+        ledger.give_back(&user(0), Grant::Amount(1000 - 96));
         assert_eq!((ledger.used(), ledger.excess, fill(ledger, 0)), (96 + 16, 0, 0));
     }
 
@@ -269,10 +269,10 @@ mod tests {
         let ledger = &mut Ledger::new(10, 0);
         fill(ledger, 0);
         let tickets = [0, 0, 0, 1].map(|holder| (holder, wait(ledger, holder, 2, false)));
-        ledger.give_back(&user(0), Grant::Room(4));
-        let room = Some(Grant::Room(2));
+        ledger.give_back(&user(0), Grant::Amount(4));
+        let room = Some(Grant::Amount(2));
         assert_eq!(tickets.map(|(holder, ticket)| got(ledger, holder, ticket)), [room, None, None, room]);
-        ledger.give_back(&user(0), Grant::Room(1));
+        ledger.give_back(&user(0), Grant::Amount(1));
         assert!(!ledger.try_take(&user(0), 1) && ledger.try_take(&user(2), 1));
     }
 
@@ -294,7 +294,7 @@ mod tests {
             let (ledger, mut grants, mut tickets) = (&mut Ledger::new(60, 20), VecDeque::new(), VecDeque::new());
             for (step, holder, amount) in steps {
                 match step {
-                    0 if ledger.try_take(&user(holder), amount) => grants.push_back((holder, Grant::Room(amount))),
+                    0 if ledger.try_take(&user(holder), amount) => grants.push_back((holder, Grant::Amount(amount))),
                     1 => tickets.push_back((holder, wait(ledger, holder, amount, amount % 2 == 0))),
                     2 => grants.pop_front().into_iter().for_each(|(of, grant)| ledger.give_back(&user(of), grant)),
                     _ => tickets.pop_back().into_iter().for_each(|(of, ticket)| ledger.leave(&user(of), ticket)),

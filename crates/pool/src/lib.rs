@@ -23,7 +23,7 @@ mod turns;
 
 pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
 pub use compute::{ComputePool, TimeSlice};
-pub use entrance::{ACCEPT_RETRY, Entrance, EntranceConfig, Place};
+pub use entrance::{ACCEPT_RETRY, ConnectionPermit, Entrance, EntranceConfig};
 pub use pace::{Pace, TooSlow};
 pub use pool::{Full, Pool, Purpose, describe_metrics};
 pub use turns::{InTurns, Lanes, Turns};

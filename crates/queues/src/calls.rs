@@ -7,7 +7,7 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{Offset, Timestamp};
 
-use crate::state::{Place, Progress, State};
+use crate::state::{Progress, State, StreamPartition};
 use crate::ticket::Settlement;
 
 /// A request to the [`Store`](crate::Store) that has the states of a queue.
@@ -69,7 +69,7 @@ pub struct Take {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handout {
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// Has these messages and no others.
     pub batch: Batch,
     /// Their offsets, ascending.
@@ -140,7 +140,7 @@ pub struct ChangePartition {
     /// The version of the queue that the caller knows.
     pub version: u64,
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// The change.
     pub change: PartitionChange,
 }

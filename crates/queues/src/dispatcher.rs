@@ -24,7 +24,7 @@ use liftbridge_coordinator::Millis;
 use liftbridge_types::{Offset, QueueSettings};
 
 use crate::open_ranges::OpenRanges;
-use crate::state::{Head, Open, Page, Phase, Place, State};
+use crate::state::{Head, Open, Page, Phase, State, StreamPartition};
 
 pub use giving::{Given, Offer};
 use members::Members;
@@ -45,14 +45,14 @@ const PARTITION_BYTES: u64 = 512;
 pub struct Dispatcher {
     settings: QueueSettings,
     now: Millis,
-    partitions: BTreeMap<Place, Partition>,
+    partitions: BTreeMap<StreamPartition, Partition>,
     open: OpenRanges,
     /// The partitions that have offsets from their `reach` on.
-    behind: BTreeSet<Place>,
+    behind: BTreeSet<StreamPartition>,
     /// The partition that gave new messages last. The others come first.
-    last_served: Option<Place>,
+    last_served: Option<StreamPartition>,
     /// Partitions whose new messages cannot be read, with the time of the next attempt.
-    postponed: BTreeMap<Place, Millis>,
+    postponed: BTreeMap<StreamPartition, Millis>,
     members: Members,
     writes: Writes,
     /// How many more bytes it may take.
@@ -120,7 +120,7 @@ impl Dispatcher {
     }
 
     /// Forgets a partition. Its tickets are over, and its changes that are not committed are in doubt.
-    pub fn unload(&mut self, place: Place) {
+    pub fn unload(&mut self, place: StreamPartition) {
         if self.partitions.remove(&place).is_some() {
             self.open.cut(place, &(Offset::ZERO..Offset::MAX), |_| true);
             self.behind.remove(&place);
@@ -130,12 +130,12 @@ impl Dispatcher {
     }
 
     /// The head of a partition that is loaded.
-    pub fn head(&self, place: Place) -> Option<&Head> {
+    pub fn head(&self, place: StreamPartition) -> Option<&Head> {
         self.partitions.get(&place).map(|partition| &partition.head)
     }
 
     /// Tells how far a partition can be read.
-    pub fn note_end(&mut self, place: Place, end: Offset) {
+    pub fn note_end(&mut self, place: StreamPartition, end: Offset) {
         let Some(partition) = self.partitions.get_mut(&place) else { return };
         partition.end = end;
         self.note_reach(place, None);
@@ -166,7 +166,7 @@ impl Dispatcher {
         self.members.is_empty() && !self.open.has_work_under_way() && self.writes.is_idle()
     }
 
-    fn note_reach(&mut self, place: Place, reach: Option<Offset>) {
+    fn note_reach(&mut self, place: StreamPartition, reach: Option<Offset>) {
         let Some(partition) = self.partitions.get_mut(&place) else { return };
         partition.head.reach = reach.unwrap_or(partition.head.reach);
         if partition.head.reach < partition.end {
@@ -177,7 +177,7 @@ impl Dispatcher {
     }
 
     /// Marks the pages of these offsets for the next write of their partition, and returns the partition.
-    fn touch(&mut self, place: Place, offsets: &Range<Offset>) -> &mut Partition {
+    fn touch(&mut self, place: StreamPartition, offsets: &Range<Offset>) -> &mut Partition {
         let partition = self.partitions.get_mut(&place).expect("only loaded partitions have open messages");
         let last = offsets.end.previous().unwrap_or_default();
         partition.changed_pages.extend(Page::number_of(offsets.start)..=Page::number_of(last));

@@ -17,7 +17,7 @@ use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use thiserror::Error;
 
-use crate::state::{Death, Head, Open, Page, Phase, Place, Reason, StateId, Totals};
+use crate::state::{Death, Head, Open, Page, Phase, Reason, StateId, StreamPartition, Totals};
 
 const FREE: u64 = 0;
 const WAITING: u64 = 1;
@@ -81,7 +81,7 @@ impl StateId {
         let (queue, generation) = (reader.number("queue")?, reader.number("generation")?);
         let stream = StreamId::new(reader.number("stream")?);
         let partition = PartitionId::new(reader.number("partition")?).ok_or(Malformed { field: "partition" })?;
-        Ok(Self { queue, generation, place: Place { stream, partition } })
+        Ok(Self { queue, generation, place: StreamPartition { stream, partition } })
     }
 }
 

@@ -43,6 +43,6 @@ pub use liftbridge_coordinator::Millis;
 pub use replays::Replays;
 pub use report::{Report, failed_stream, retry_stream};
 pub use shelf::{Piece, Shelf, Want};
-pub use state::{Death, Head, PAGE_OFFSETS, Page, Place, Progress, Reason, State, StateId, Totals};
+pub use state::{Death, Head, PAGE_OFFSETS, Page, Progress, Reason, State, StateId, StreamPartition, Totals};
 pub use store::{MEMORY, Store, home_of};
 pub use ticket::{ERROR_BYTES_MAX, SETTLED_OFFSETS_MAX, Settlement, Ticket, Verdict};

@@ -7,10 +7,10 @@ use std::ops::Range;
 use liftbridge_coordinator::Millis;
 use liftbridge_types::Offset;
 
-use crate::state::{Open, Phase, Place};
+use crate::state::{Open, Phase, StreamPartition};
 
 /// Names a range by its partition and its end. So the first range after an offset is the one that has it.
-pub(crate) type Key = (Place, Offset);
+pub(crate) type Key = (StreamPartition, Offset);
 
 /// The ranges of a partition never overlap.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct OpenRanges {
     suspects: BTreeSet<Key>,
     given: BTreeMap<u64, BTreeSet<Key>>,
     leaving: BTreeSet<Key>,
-    counts: BTreeMap<Place, u64>,
+    counts: BTreeMap<StreamPartition, u64>,
     count: u64,
     /// An error counts for each of its ranges.
     error_bytes: u64,
@@ -32,7 +32,7 @@ pub(crate) struct OpenRanges {
 
 impl OpenRanges {
     /// The caller has taken out all ranges that overlap this one.
-    pub(crate) fn put(&mut self, place: Place, open: Open) {
+    pub(crate) fn put(&mut self, place: StreamPartition, open: Open) {
         let key = (place, open.offsets.end);
         match &open.phase {
             Phase::Free if open.is_suspect() => drop(self.suspects.insert(key)),
@@ -79,7 +79,7 @@ impl OpenRanges {
     /// Takes out the messages among `offsets` whose range is wanted, ascending. The rest of each range stays.
     pub(crate) fn cut(
         &mut self,
-        place: Place,
+        place: StreamPartition,
         offsets: &Range<Offset>,
         is_wanted: impl Fn(&Open) -> bool,
     ) -> Vec<Open> {
@@ -96,19 +96,27 @@ impl OpenRanges {
     }
 
     /// The ranges that have any of these offsets, ascending.
-    pub(crate) fn overlapping(&self, place: Place, offsets: &Range<Offset>) -> impl Iterator<Item = &Open> + use<'_> {
+    pub(crate) fn overlapping(
+        &self,
+        place: StreamPartition,
+        offsets: &Range<Offset>,
+    ) -> impl Iterator<Item = &Open> + use<'_> {
         let end = if offsets.is_empty() { Offset::ZERO } else { offsets.end };
         let later = self.ranges.range((Excluded((place, offsets.start)), Unbounded));
         later.take_while(move |((of, _), open)| *of == place && open.offsets.start < end).map(|(_, open)| open)
     }
 
     /// All ranges of a partition, ascending.
-    pub(crate) fn of(&self, place: Place) -> impl Iterator<Item = &Open> {
+    pub(crate) fn of(&self, place: StreamPartition) -> impl Iterator<Item = &Open> {
         self.overlapping(place, &(Offset::ZERO..Offset::MAX))
     }
 
     /// The first free range in a wanted partition, among the suspects or among the others.
-    pub(crate) fn first_free(&self, is_suspect: bool, is_wanted: impl Fn(Place) -> bool) -> Option<(Place, &Open)> {
+    pub(crate) fn first_free(
+        &self,
+        is_suspect: bool,
+        is_wanted: impl Fn(StreamPartition) -> bool,
+    ) -> Option<(StreamPartition, &Open)> {
         let keys = if is_suspect { &self.suspects } else { &self.free };
         let next_partition = |(place, _): &&Key| keys.range((Excluded((*place, Offset::MAX)), Unbounded)).next();
         let key = std::iter::successors(keys.first(), next_partition).find(|(place, _)| is_wanted(*place))?;
@@ -140,7 +148,7 @@ impl OpenRanges {
         self.timers.first().copied()
     }
 
-    pub(crate) fn count_in(&self, place: Place) -> u64 {
+    pub(crate) fn count_in(&self, place: StreamPartition) -> u64 {
         self.counts.get(&place).copied().unwrap_or(0)
     }
 

@@ -59,11 +59,11 @@ mod tests {
     use liftbridge_types::{LeaderEpoch, PartitionId, StreamId};
 
     use super::*;
-    use crate::state::{Place, StateId};
+    use crate::state::{StateId, StreamPartition};
 
     #[test]
     fn a_letter_that_a_filter_has_passed_waits_for_a_later_replay() {
-        let place = Place { stream: StreamId::new(1), partition: PartitionId::default() };
+        let place = StreamPartition { stream: StreamId::new(1), partition: PartitionId::default() };
         let head = Head::new(StateId { queue: 1, generation: 0, place }, LeaderEpoch::default(), Offset::ZERO);
         let mut replays = Replays::new(State { head, pages: Vec::new() });
         let next = |replays: &Replays| [0, 6, 2001, 3001].map(|from| replays.next_waiting(Offset::new(from)).get());

@@ -12,7 +12,7 @@ pub const PAGE_OFFSETS: u64 = 1024;
 
 /// A partition of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct StreamPartition {
     /// The stream.
     pub stream: StreamId,
     /// The partition.
@@ -27,7 +27,7 @@ pub struct StateId {
     /// The index at which the stream was added to the queue, or [`Self::REPLAYS`].
     pub generation: u64,
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
 }
 
 impl StateId {

@@ -16,7 +16,7 @@ use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, SharedTable, Ta
 use liftbridge_types::internal_streams::QUEUES;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
-use crate::state::{Head, Page, Phase, Place, Progress, State, StateId};
+use crate::state::{Head, Page, Phase, Progress, State, StateId, StreamPartition};
 use record::{Entry, Slot, StoredHead};
 
 /// All states of a server: those that it keeps in `__queues`, and those of the partitions that it leads.
@@ -191,7 +191,7 @@ impl Store {
 
     /// The progress of each state of a queue.
     pub fn progress(&self, queue: u64) -> Vec<Progress> {
-        let place = Place { stream: StreamId::new(0), partition: PartitionId::default() };
+        let place = StreamPartition { stream: StreamId::new(0), partition: PartitionId::default() };
         let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, place }..);
         let progress = |(_, kept): (_, &Kept)| {
             let mut progress = Progress::of(kept.head);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use liftbridge_types::{Offset, PartitionId, QueueSettings, StreamId};
 
 use crate::error::QueueError;
-use crate::state::{Place, Reason};
+use crate::state::{Reason, StreamPartition};
 
 /// The most bytes of an error that are kept.
 pub const ERROR_BYTES_MAX: usize = 1024;
@@ -22,7 +22,7 @@ pub struct Ticket {
     /// The id of the queue.
     pub queue: u64,
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// The message.
     pub offset: Offset,
     /// Tells this try from all others, also from those under other leaders.
@@ -31,7 +31,7 @@ pub struct Ticket {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { queue, place: Place { stream, partition }, offset, serial } = self;
+        let Self { queue, place: StreamPartition { stream, partition }, offset, serial } = self;
         write!(f, "{queue}-{stream}-{partition}-{offset}-{serial}")
     }
 }
@@ -44,7 +44,7 @@ impl FromStr for Ticket {
             let numbers: Vec<u64> = text.splitn(5, '-').map(|number| number.parse().ok()).collect::<Option<_>>()?;
             let [queue, stream, partition, offset, serial] = numbers.try_into().ok()?;
             let partition = PartitionId::new(partition.try_into().ok()?)?;
-            let place = Place { stream: StreamId::new(stream), partition };
+            let place = StreamPartition { stream: StreamId::new(stream), partition };
             Some(Self { queue, place, offset: Offset::new(offset), serial })
         };
         let shown = text[..text.floor_char_boundary(100)].escape_debug();
@@ -114,7 +114,7 @@ impl Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settlement {
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// The messages.
     pub offsets: Range<Offset>,
     /// See [`Ticket::serial`].

@@ -58,7 +58,7 @@ pub enum FollowerEvent<'a> {
     /// have been written.
     Full,
     /// There is room for records again.
-    Room,
+    DiskHasRoom,
 }
 
 /// One decision of a follower. The driver carries the effects out in the order in which they were given.
@@ -233,7 +233,7 @@ impl Follower {
                 self.full = true;
                 self.tell_position(effects);
             }
-            FollowerEvent::Room => {
+            FollowerEvent::DiskHasRoom => {
                 self.full = false;
                 self.tell_position(effects);
             }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use liftbridge_types::{AckPolicy, BrokerId, Damage, LeaderEpoch, Offset, Timestamp};
 
 use comparing::Comparing;
-pub use explain::{Explanation, FollowerStanding, Wait};
+pub use explain::{Explanation, FollowerStatus, Wait};
 
 use crate::assignment::{Assignment, BrokerLife};
 use crate::divergence::History;

@@ -81,7 +81,7 @@ pub use divergence::{History, LogTail};
 pub use effect::{Effect, InSyncChange, Refusal};
 pub use event::{Event, Proposal, ProposalId};
 pub use follower::{Follower, FollowerEffect, FollowerEvent, FollowerFault};
-pub use leader::{Explanation, FollowerStanding, Leader, LeaderOptions, LogState, Wait};
+pub use leader::{Explanation, FollowerStatus, Leader, LeaderOptions, LogState, Wait};
 pub use message::{Body, Message};
 pub use producers::{
     Claim, IdHash, Lack, Lifetimes, MessageIds, ProducerSummary, ProducerTable, Producers, Run, StoredBatch, Verdict,

@@ -8,7 +8,6 @@ mod encode;
 mod meter;
 mod pattern;
 mod pattern_cost;
-mod place;
 mod size;
 mod survey;
 mod table_cost;
@@ -16,6 +15,7 @@ mod table_cost;
 mod tests;
 mod types;
 mod unique;
+mod value_schemas;
 mod weight;
 mod work;
 
@@ -26,8 +26,8 @@ use serde_json::Value;
 
 use self::checker::Checker;
 use self::documents::Documents;
-use self::place::Place;
 use self::survey::Survey;
+use self::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::data_type::{DataType, TypeWalk};
@@ -99,7 +99,7 @@ impl JsonSchema {
     }
 
     pub(crate) fn data_type(&self) -> DataType {
-        Place::of([self.documents.root()], &Budget::new(VALUE_STEPS_MAX)).data_type(&mut TypeWalk::new())
+        ValueSchemas::of([self.documents.root()], &Budget::new(VALUE_STEPS_MAX)).data_type(&mut TypeWalk::new())
     }
 
     pub(crate) fn title(&self) -> &str {

@@ -17,7 +17,7 @@ use liftbridge_types::ProducerId;
 use self::usual::UsualPartitions;
 use crate::name::{AbortCause, Name, Phase};
 use crate::record::{self, Slot};
-use crate::requests::{Ending, Rules, Standing};
+use crate::requests::{AskOutcome, Ending, Rules};
 use crate::table::{Table, bytes_of};
 
 /// The record in this slot only proves that the coordinator still leads.
@@ -183,7 +183,7 @@ impl Coordinator {
     }
 
     /// The marker for a transaction that is open in a partition. `None` = it may stay open. An unknown one is aborted.
-    pub fn standing(&mut self, Standing { producer, participant }: Standing) -> Option<Marker> {
+    pub fn outcome_of(&mut self, AskOutcome { producer, participant }: AskOutcome) -> Option<Marker> {
         let abort = |serial| Marker { producer, serial, outcome: Outcome::Abort };
         let marker = match self.table.with_id(producer.id) {
             None => abort(u64::MAX),

@@ -20,6 +20,6 @@ pub use coordinator::{Coordinator, Woken};
 pub use liftbridge_partition::{Marker, Outcome, Producer, Serial, TransactionError};
 pub use name::{AbortCause, NAME_BYTES_MAX, Name, Participant, Phase, partition_of_id, partition_of_name};
 pub use requests::{
-    Change, ChangeName, Dialect, EndTransaction, Ended, Ending, JoinTransaction, LIST_NAMES_MAX, LastMessage,
-    ListNames, OpenName, Rules, Standing,
+    AskOutcome, Change, ChangeName, Dialect, EndTransaction, Ended, Ending, JoinTransaction, LIST_NAMES_MAX,
+    LastMessage, ListNames, OpenName, Rules,
 };

@@ -135,7 +135,7 @@ pub struct Ending {
 
 /// Asks what becomes of a transaction that is open in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct AskOutcome {
     /// The producer in its batches.
     pub producer: Producer,
     /// The partition.

@@ -10,7 +10,7 @@ use liftbridge_types::Offset;
 use super::partition::DIRECTORY;
 
 /// An undamaged batch and its position.
-struct Place {
+struct StoredBatch {
     file: String,
     file_position: u64,
     batch: Batch,
@@ -29,7 +29,7 @@ pub(super) fn flip_in_log(
     for file in log_files(storage).ok()? {
         let walked = scan_file(storage, &file, |item| {
             if let ScanItem::Batch { file_position, batch } = item {
-                places.push(Place { file: file.name.clone(), file_position, batch });
+                places.push(StoredBatch { file: file.name.clone(), file_position, batch });
             }
             true
         });
@@ -39,7 +39,7 @@ pub(super) fn flip_in_log(
     if places.is_empty() {
         return None;
     }
-    let Place { file, file_position, batch } = places.swap_remove(dice.index(places.len()));
+    let StoredBatch { file, file_position, batch } = places.swap_remove(dice.index(places.len()));
     let position = file_position + dice.below(u64::from(batch.header().bytes));
     let bit = u8::try_from(dice.below(8)).expect("it is below 8");
     volume.flip_bit(&format!("{directory}/{file}"), position, bit).ok()?;

@@ -24,19 +24,19 @@ pub(super) struct Acked {
 
 /// Where an ack says that its message is.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct AckedOffset {
     pub(super) offset: u64,
     /// Whether the partition had the message already.
     pub(super) is_duplicate: bool,
 }
 
-impl From<Ack> for Place {
+impl From<Ack> for AckedOffset {
     fn from(ack: Ack) -> Self {
         Self { offset: ack.offset.get(), is_duplicate: ack.duplicate }
     }
 }
 
-impl From<Stored> for Place {
+impl From<Stored> for AckedOffset {
     fn from(stored: Stored) -> Self {
         Self { offset: stored.offset.get(), is_duplicate: stored.duplicate }
     }
@@ -106,7 +106,7 @@ impl Ledger {
         partition: usize,
         id: MessageId,
         sent: Duration,
-        answer: Result<Place, PublishError>,
+        answer: Result<AckedOffset, PublishError>,
     ) {
         let once = Once::of(id.publisher);
         match (&answer, once) {

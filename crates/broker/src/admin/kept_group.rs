@@ -1,7 +1,7 @@
 //! What this server keeps of one group. Unlike a lag, it does not depend on the leaders of the group's streams.
 
 use liftbridge_auth::Authorized;
-use liftbridge_groups::cursors::GroupPlace;
+use liftbridge_groups::cursors::GroupPartition;
 use liftbridge_groups::kafka::partition_of_kafka_group;
 use liftbridge_types::{KAFKA_GROUPS, PartitionId};
 
@@ -34,7 +34,7 @@ impl AdminCalls<'_> {
     async fn add_kept(self, name: &GroupName, partition: PartitionId, kept: &mut KeptGroup) -> Option<()> {
         let request = Authorized::internal(());
         if !name.is_kafka {
-            let places = self.broker.cursors().places_of_group(&request, partition, &name.id, PLACES_MAX + 1).await;
+            let places = self.broker.cursors().partitions_of_group(&request, partition, &name.id, PLACES_MAX + 1).await;
             kept.places.extend(places.ok()?);
             return Some(());
         }
@@ -42,7 +42,7 @@ impl AdminCalls<'_> {
             (kept.state, kept.members) = (Some(group.state.to_owned()), group.view.members);
             for (stream, offsets) in group.view.positions {
                 kept.places
-                    .extend(offsets.into_keys().map(|partition| GroupPlace { stream: stream.clone(), partition }));
+                    .extend(offsets.into_keys().map(|partition| GroupPartition { stream: stream.clone(), partition }));
             }
         }
         Some(())

@@ -151,7 +151,7 @@ pub(super) async fn keep_schedule(weak: Weak<Node>) {
             (node.replicas.archive.config.interval, node.replicas.clock.now().since(Timestamp::EPOCH));
         let present = [interval, SWEEP_INTERVAL].map(|length| now.as_secs() / length.as_secs().max(1));
         let before = periods.replace(present).unwrap_or(present);
-        if node.member.standing.borrow().part != Part::Controller {
+        if node.member.raft_status.borrow().part != Part::Controller {
             // The controller reports these from now on.
             [Task::Catalogue, Task::Sweep].into_iter().for_each(|task| node.replicas.archive.note(task, None));
             continue;

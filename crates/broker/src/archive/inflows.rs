@@ -145,7 +145,7 @@ pub(super) async fn follow_inflows(weak: Weak<Node>) {
     let mut next_mounts = Instant::now();
     while let Some(node) = Node::after(&weak, LOOK_INTERVAL).await {
         let access = &node.replicas.archive;
-        if node.member.standing.borrow().part != Part::Controller {
+        if node.member.raft_status.borrow().part != Part::Controller {
             access.note(Task::Mount, None);
             continue;
         }

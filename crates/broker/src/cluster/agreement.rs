@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{
     CallReply, Command, LogIndex, Metadata, PROPOSALS_WAITING_MAX, ProposalOutcome, ProposalReply, ProposeError,
-    Standing, Unanswered, Unavailable,
+    RaftStatus, Unanswered, Unavailable,
 };
 use liftbridge_types::BrokerId;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -25,7 +25,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Agreement {
     metadata: Metadata,
     peers: Arc<dyn Peers>,
-    standing: watch::Receiver<Standing>,
+    raft_status: watch::Receiver<RaftStatus>,
     /// One permit for each proposal that the metadata lets wait. Further proposals wait here instead of being refused
     /// there.
     room: Arc<Semaphore>,
@@ -37,10 +37,10 @@ impl Agreement {
     pub(crate) fn new(
         metadata: Metadata,
         peers: Arc<dyn Peers>,
-        standing: watch::Receiver<Standing>,
+        raft_status: watch::Receiver<RaftStatus>,
         carried_out: Progress,
     ) -> Self {
-        Self { metadata, peers, standing, room: Arc::new(Semaphore::new(PROPOSALS_WAITING_MAX)), carried_out }
+        Self { metadata, peers, raft_status, room: Arc::new(Semaphore::new(PROPOSALS_WAITING_MAX)), carried_out }
     }
 
     /// Proposes `command`. Returns when it is committed and carried out on this node. If the caller stops waiting,
@@ -62,10 +62,10 @@ impl Agreement {
     }
 
     async fn agree_by(&self, command: Command, end: Instant) -> ProposalOutcome {
-        let (began, mut standing) = (Instant::now(), self.standing.clone());
+        let (began, mut raft_status) = (Instant::now(), self.raft_status.clone());
         let attempts = Attempts::until(end.saturating_duration_since(began));
         loop {
-            let now = standing.borrow_and_update().clone();
+            let now = raft_status.borrow_and_update().clone();
             let outcome = match proposer(&now) {
                 Proposer::Here => self.propose_here(command.clone()).await,
                 Proposer::Controller(controller) => self.propose_there(controller, command.clone(), end).await,
@@ -74,7 +74,7 @@ impl Agreement {
             match attempts.after(outcome, began.elapsed()) {
                 AfterAttempt::Done(outcome) => return outcome,
                 AfterAttempt::Again(at) => {
-                    let changed = tokio::time::timeout_at(began + at, standing.changed()).await;
+                    let changed = tokio::time::timeout_at(began + at, raft_status.changed()).await;
                     if matches!(changed, Ok(Err(_))) {
                         return Err(Unavailable::Closed.into());
                     }

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use liftbridge_metadata_raft::{BrokerLife, Metadata, Part, Standing};
+use liftbridge_metadata_raft::{BrokerLife, Metadata, Part, RaftStatus};
 use liftbridge_types::{BrokerId, BrokerIncarnation};
 use tokio::sync::watch;
 
@@ -26,7 +26,7 @@ pub(crate) struct ClusterMember {
     inbox: OnceLock<Arc<dyn PeerInbox>>,
     pub(crate) moved_servers: MovedServers,
     /// This server's role in the metadata's raft group, and the controller it knows.
-    pub(crate) standing: watch::Receiver<Standing>,
+    pub(crate) raft_status: watch::Receiver<RaftStatus>,
     pub(crate) lifecycle: Lifecycle,
     /// How far the start has come.
     pub(crate) readiness: watch::Sender<Readiness>,
@@ -58,17 +58,17 @@ impl ClusterMember {
         id: BrokerId,
         metadata: Metadata,
         peers: Arc<dyn Peers>,
-        standing: watch::Receiver<Standing>,
+        raft_status: watch::Receiver<RaftStatus>,
         carried_out: Progress,
     ) -> Self {
         Self {
             id,
-            agreement: Agreement::new(metadata.clone(), Arc::clone(&peers), standing.clone(), carried_out),
+            agreement: Agreement::new(metadata.clone(), Arc::clone(&peers), raft_status.clone(), carried_out),
             metadata,
             peers,
             inbox: OnceLock::new(),
             moved_servers: MovedServers::default(),
-            standing,
+            raft_status,
             lifecycle: Lifecycle::default(),
             readiness: watch::Sender::new(Readiness::Unregistered),
             incarnation: OnceLock::new(),
@@ -106,17 +106,17 @@ impl ClusterMember {
 
     /// The controller, as far as this server knows.
     pub(crate) fn controller(&self) -> Option<BrokerId> {
-        let standing = self.standing.borrow();
-        match standing.part {
+        let raft_status = self.raft_status.borrow();
+        match raft_status.part {
             Part::Controller => Some(self.id.clone()),
-            Part::Member | Part::Removed => standing.controller.as_ref().map(|controller| controller.broker.clone()),
+            Part::Member | Part::Removed => raft_status.controller.as_ref().map(|controller| controller.broker.clone()),
         }
     }
 
     /// Whether this server has peers but no contact to the controller, or the cluster does not know this incarnation
     /// of the broker yet.
     pub(crate) fn is_cut_off(&self) -> bool {
-        (self.cut_off.load(Ordering::Relaxed) || !self.is_registered()) && !self.standing.borrow().alone
+        (self.cut_off.load(Ordering::Relaxed) || !self.is_registered()) && !self.raft_status.borrow().alone
     }
 
     /// Notes whether the controller has not answered for a whole session timeout.

@@ -26,7 +26,7 @@ pub(crate) async fn make_way_when_full(node: Weak<Node>) {
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
-        let full_disk = node.replicas.host.full_disk().filter(|_| !node.member.standing.borrow().alone);
+        let full_disk = node.replicas.host.full_disk().filter(|_| !node.member.raft_status.borrow().alone);
         let Some(directory) = full_disk else {
             is_known = false;
             continue;

@@ -77,7 +77,7 @@ impl LeadershipCalls<'_> {
     /// broker later, when it no longer hears from it.
     pub async fn transfer_leaderships(self) {
         let node = &self.node;
-        if node.member.standing.borrow().alone || !node.member.begin_leaving() {
+        if node.member.raft_status.borrow().alone || !node.member.begin_leaving() {
             return;
         }
         let streams = node.replicas.streams.all();
@@ -95,7 +95,7 @@ impl LeadershipCalls<'_> {
             drop(held);
             node.member.metadata.resign();
             // An error means that the metadata is closed. Then this server is not the controller any more.
-            let _ = node.member.standing.clone().wait_for(|standing| standing.part != Part::Controller).await;
+            let _ = node.member.raft_status.clone().wait_for(|raft_status| raft_status.part != Part::Controller).await;
         });
         if handed_over.await.is_err() {
             tracing::warn!("no other server took over in time: they will notice that this one is gone");

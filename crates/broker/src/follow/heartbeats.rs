@@ -5,7 +5,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Heartbeat, HeartbeatAnswer, Part, Standing};
+use liftbridge_metadata_raft::{Heartbeat, HeartbeatAnswer, Part, RaftStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -16,20 +16,20 @@ use crate::streams::LocalReplicas;
 
 /// Sends heartbeats until the node is gone, expelled or stops.
 pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeout: Duration, question: Question) {
-    let Some(mut standing) = replicas.upgrade().map(|replicas| replicas.member.standing.clone()) else { return };
+    let Some(mut raft_status) = replicas.upgrade().map(|replicas| replicas.member.raft_status.clone()) else { return };
     let began = Instant::now();
     let mut session = Session::begin(Duration::ZERO, session_timeout);
     loop {
-        if standing.borrow().alone {
+        if raft_status.borrow().alone {
             // No other server can lead anything.
             replicas.upgrade().inspect(|replicas| replicas.renew_lease(None));
-            if !wait_for_more(&mut standing).await {
+            if !wait_for_more(&mut raft_status).await {
                 return;
             }
             session = Session::begin(began.elapsed(), session_timeout);
         }
         let Some(running) = replicas.upgrade().filter(|replicas| replicas.member.sends_heartbeats()) else { return };
-        let now = standing.borrow_and_update().clone();
+        let now = raft_status.borrow_and_update().clone();
         if now.part == Part::Removed {
             return running.member.expel(REMOVED.to_owned());
         }
@@ -63,24 +63,24 @@ pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeo
         tokio::select! {
             () = tokio::time::sleep_until(began + next) => {}
             // A metadata log that fails also ends its news. Then the next round stops this server.
-            changed = standing.changed() => if changed.is_err() && !has_failed() { return },
+            changed = raft_status.changed() => if changed.is_err() && !has_failed() { return },
         }
     }
 }
 
 /// Waits until there are other servers. `false` = the metadata is closed.
-async fn wait_for_more(standing: &mut watch::Receiver<Standing>) -> bool {
-    standing.wait_for(|standing| !standing.alone).await.is_ok()
+async fn wait_for_more(raft_status: &mut watch::Receiver<RaftStatus>) -> bool {
+    raft_status.wait_for(|raft_status| !raft_status.alone).await.is_ok()
 }
 
 /// Sends a heartbeat to the controller, and waits for the answer.
-async fn ask(replicas: &Arc<LocalReplicas>, standing: &Standing) -> HeartbeatAnswer {
+async fn ask(replicas: &Arc<LocalReplicas>, raft_status: &RaftStatus) -> HeartbeatAnswer {
     let life = replicas.member.broker_life();
     let heartbeat = Heartbeat { life, applied: replicas.member.agreement.carried_out() };
-    if standing.part == Part::Controller {
+    if raft_status.part == Part::Controller {
         return answered(|reply| replicas.member.metadata.heartbeat(heartbeat, reply)).await;
     }
-    let Some(controller) = &standing.controller else { return HeartbeatAnswer::NotController };
+    let Some(controller) = &raft_status.controller else { return HeartbeatAnswer::NotController };
     replicas.member.peers.ask(&controller.broker, heartbeat).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "no answer to a heartbeat");
         HeartbeatAnswer::NotController

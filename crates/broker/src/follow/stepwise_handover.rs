@@ -38,7 +38,7 @@ impl LeadershipCalls<'_> {
     /// Begins the stop: hands the leaderships over in steps. Call [`Self::transfer_leaderships`] afterwards, for
     /// the rest. A cluster below feature level 8 has no steps.
     pub async fn transfer_leaderships_in_steps(self, pace: TransferPace) {
-        if self.node.member.standing.borrow().alone {
+        if self.node.member.raft_status.borrow().alone {
             return;
         }
         if self.broker.check_level(OPERATIONS_LEVEL).is_ok() {

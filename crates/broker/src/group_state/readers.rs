@@ -47,7 +47,7 @@ struct Reader {
 
 /// The place of a group's reader at a partition. Dropping it frees the place.
 #[derive(Debug)]
-pub(crate) struct ReaderPlace {
+pub(crate) struct ReaderPermit {
     readers: Arc<GroupReaders>,
     partition: PartitionKey,
     group: GroupId,
@@ -66,7 +66,7 @@ impl GroupReaders {
         partition: PartitionKey,
         stream: &StreamName,
         who: GroupReader,
-    ) -> Result<ReaderPlace, SubscribeError> {
+    ) -> Result<ReaderPermit, SubscribeError> {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         let group = who.group.clone();
@@ -83,7 +83,7 @@ impl GroupReaders {
             let _ = former.end.send(Some(SubscriptionEnd::Superseded));
         }
         inner.next += 1;
-        Ok(ReaderPlace { readers: Arc::clone(self), partition, group, number, end, given })
+        Ok(ReaderPermit { readers: Arc::clone(self), partition, group, number, end, given })
     }
 
     /// Ends the readers whose partition is no longer assigned to them, after a change of the group `changed`.
@@ -126,7 +126,7 @@ impl GroupReaders {
     }
 }
 
-impl ReaderPlace {
+impl ReaderPermit {
     /// Notes that the member reads upward from `next`.
     pub(crate) fn begin_at(&self, next: Offset) {
         *self.given.lock() = Some(next..next);
@@ -145,7 +145,7 @@ impl ReaderPlace {
     }
 }
 
-impl Drop for ReaderPlace {
+impl Drop for ReaderPermit {
     fn drop(&mut self) {
         let mut inner = self.readers.inner.lock();
         let Some(places) = inner.partitions.get_mut(&self.partition) else { return };
@@ -175,13 +175,13 @@ mod tests {
         (StreamId::new(1), PartitionId::new(number).unwrap())
     }
 
-    fn take(readers: &Arc<GroupReaders>, number: u32, group: &str, epoch: u64) -> Result<ReaderPlace, SubscribeError> {
+    fn take(readers: &Arc<GroupReaders>, number: u32, group: &str, epoch: u64) -> Result<ReaderPermit, SubscribeError> {
         let (group, consumer) = (GroupId::new(group).unwrap(), ConsumerId::new("c").unwrap());
         let who = GroupReader { group, consumer, epoch: GroupEpoch::new(epoch) };
         readers.take(partition(number), &StreamName::new("s").unwrap(), who)
     }
 
-    fn end_of(place: &ReaderPlace) -> Option<SubscriptionEnd> {
+    fn end_of(place: &ReaderPermit) -> Option<SubscriptionEnd> {
         place.end.borrow().clone()
     }
 

@@ -42,13 +42,13 @@ enum ActivityError {
 /// Publishes activity for as long as this server is the controller. If `config` is `None`, it turns the recording
 /// of activity off in the whole cluster instead.
 pub(crate) async fn publish_activity(node: Weak<Node>, config: Option<ActivityConfig>, subject: Subject) {
-    let Some((mut standing, progress)) =
-        node.upgrade().map(|node| (node.member.standing.clone(), node.member.agreement.progress().clone()))
+    let Some((mut raft_status, progress)) =
+        node.upgrade().map(|node| (node.member.raft_status.clone(), node.member.agreement.progress().clone()))
     else {
         return;
     };
     let mut failures = 0;
-    while standing.wait_for(|standing| standing.part == Part::Controller).await.is_ok() {
+    while raft_status.wait_for(|raft_status| raft_status.part == Part::Controller).await.is_ok() {
         let Some(broker) = node.upgrade().map(Broker::of) else { return };
         let seen = broker.node.member.agreement.carried_out();
         let done = match &config {
@@ -112,7 +112,7 @@ async fn publish_in_order(
     let mut published = None;
     for event in events {
         // This server is no longer the controller. The next controller publishes the remaining events.
-        if broker.node.member.standing.borrow().part != Part::Controller {
+        if broker.node.member.raft_status.borrow().part != Part::Controller {
             break;
         }
         if let Err(error) = publish(broker, config, event).await {

@@ -37,7 +37,8 @@ pub(crate) async fn make_own_stream(node: &Node, stream: CreateStream) -> Result
 /// the controller or alone. The server is reported as ready after this, and its clients may need the stream.
 pub(crate) async fn wait_for_own_stream(node: &Node, is_there: impl Fn(&Node) -> bool, timeout: Duration) {
     let end = Instant::now() + timeout;
-    let makes_it = || node.member.standing.borrow().part == Part::Controller || node.member.standing.borrow().alone;
+    let makes_it =
+        || node.member.raft_status.borrow().part == Part::Controller || node.member.raft_status.borrow().alone;
     let mut done = node.member.agreement.carried_out();
     while makes_it() && !is_there(node) {
         match tokio::time::timeout_at(end, node.member.agreement.carried_out_after(done)).await {

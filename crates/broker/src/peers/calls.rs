@@ -16,12 +16,12 @@ use liftbridge_queues::{
     StoreAnswer, StoreCall, Take,
 };
 use liftbridge_transactions::{
-    ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant, Producer,
-    Serial, Standing, TransactionError,
+    AskOutcome, ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant,
+    Producer, Serial, TransactionError,
 };
 use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId};
 
-use crate::access_follower::AccessStanding;
+use crate::access_follower::AccessStatus;
 use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
 use crate::requests::{Fetch, FetchError, Fetched};
 
@@ -73,7 +73,7 @@ pub struct ForLeader {
 
 /// Asks a server what it decides access by. It answers when it uses this version, or after [`ACCESS_TIMEOUT`].
 #[derive(Clone, Copy, Debug)]
-pub struct AskStanding {
+pub struct AskAccessStatus {
     /// The version of the rules.
     pub version_min: u64,
 }
@@ -213,7 +213,7 @@ calls! {
     FetchCursor(ForCoordinator<FetchCursor>) -> Result<FoundCursor, CursorError>, |call| call.timeout;
     Fetch(ForLeader) -> Result<Fetched, FetchError>, |call| call.timeout;
     Unread(UnreadPartitions) -> (), |_| MOMENT;
-    Standing(AskStanding) -> AccessStanding, |_| ACCESS_TIMEOUT;
+    AccessStatus(AskAccessStatus) -> AccessStatus, |_| ACCESS_TIMEOUT;
     Report(AskReport) -> Option<Box<ServerReport>>, |_| SURVEY;
     Committed(AskCommitted) -> CommittedRanges, |_| SURVEY;
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
@@ -222,7 +222,7 @@ calls! {
     OpenName(OpenName) -> Result<Producer, TransactionError>, |_| COMMITS;
     JoinTransaction(JoinTransaction) -> Result<Serial, TransactionError>, |_| COMMITS;
     EndTransaction(EndTransaction) -> Result<Ended, TransactionError>, |_| COMMITS;
-    TransactionStanding(Standing) -> Result<Option<Marker>, TransactionError>, |_| COMMITS;
+    TransactionOutcome(AskOutcome) -> Result<Option<Marker>, TransactionError>, |_| COMMITS;
     ListNames(ListNames) -> Result<Vec<Name>, TransactionError>, |_| COMMITS;
     ChangeName(ChangeName) -> Result<(), TransactionError>, |_| COMMITS;
     Prepare(Prepare) -> Result<bool, TransactionError>, |_| COMMITS;

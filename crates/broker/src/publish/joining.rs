@@ -9,7 +9,7 @@ use liftbridge_commitlog::OpenTransaction;
 use liftbridge_metadata_raft::TRANSACTIONS_LEVEL;
 use liftbridge_partition::{Handover, Partition, PublishError, PublishReply};
 use liftbridge_transactions::{
-    Grants, JoinTransaction, Marker, Participant, Producer, Standing, TransactionError, partition_of_id,
+    AskOutcome, Grants, JoinTransaction, Marker, Participant, Producer, TransactionError, partition_of_id,
 };
 use liftbridge_types::{PartitionId, ProducerEpoch, ProducerId};
 use tokio::time::{Instant, sleep};
@@ -125,8 +125,8 @@ impl PublishCalls<'_> {
         let replica = self.certain_leader(target).await?;
         let ticket = replica.joins().ticket();
         let Some(open) = replica.transaction_of(id) else { return Ok(false) };
-        let standing = Standing { producer: producer_of(&open), participant: target.participant() };
-        let Some(marker) = self.node.ask_coordinator(partition_of_id(id), standing).await? else { return Ok(false) };
+        let outcome_of = AskOutcome { producer: producer_of(&open), participant: target.participant() };
+        let Some(marker) = self.node.ask_coordinator(partition_of_id(id), outcome_of).await? else { return Ok(false) };
         if replica.transaction_of(id).is_none_or(|still| still.first_offset != open.first_offset) {
             return Ok(false);
         }

@@ -95,7 +95,7 @@ impl Publisher {
         let target = match self.target.take().map_or_else(|| self.target_of(request.request()), Ok) {
             Ok(target) => self.target.insert(target),
             // The stream may have been created through another server a moment ago.
-            Err(PublishError::StreamNotFound { .. }) if !self.broker.node.member.standing.borrow().alone => {
+            Err(PublishError::StreamNotFound { .. }) if !self.broker.node.member.raft_status.borrow().alone => {
                 return Some(self.publish_after(None, request, reply));
             }
             Err(refusal) => return refuse(reply, refusal),

@@ -41,7 +41,7 @@ impl Node {
     }
 
     fn is_alone(&self) -> bool {
-        self.member.standing.borrow().alone
+        self.member.raft_status.borrow().alone
     }
 
     async fn await_epoch(&self, sent: SentStamp<'_>) -> Result<(), PublishError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use liftbridge_commitlog::kafka_time;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::Isolation;
-use liftbridge_queues::{Dispatcher, MemberId, Millis, Place, QueueError, Receipt, State};
+use liftbridge_queues::{Dispatcher, MemberId, Millis, QueueError, Receipt, State, StreamPartition};
 use liftbridge_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -47,7 +47,7 @@ pub(crate) struct Led {
     pub(crate) queue: Arc<Queue>,
     pub(crate) dispatcher: Dispatcher,
     /// The partitions that the dispatcher has loaded.
-    pub(super) sources: BTreeMap<Place, Watched>,
+    pub(super) sources: BTreeMap<StreamPartition, Watched>,
     pub(super) shelves: Vec<Shelved>,
     pub(crate) wakers: BTreeMap<MemberId, Arc<Notify>>,
     /// The version of the queue whose partitions were looked for last. 0 before the first survey has ended.
@@ -228,15 +228,15 @@ impl Led {
     }
 
     /// The partition, if it is loaded.
-    pub(crate) fn source(&self, place: Place) -> Option<&Arc<Source>> {
+    pub(crate) fn source(&self, place: StreamPartition) -> Option<&Arc<Source>> {
         self.sources.get(&place).map(|it| &it.source).filter(|_| self.dispatcher.head(place).is_some())
     }
 
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn places(&self) -> Vec<StreamPartition> {
         self.sources.keys().copied().collect()
     }
 
-    pub(crate) fn unload(&mut self, place: Place) {
+    pub(crate) fn unload(&mut self, place: StreamPartition) {
         self.dispatcher.unload(place);
         self.sources.remove(&place);
         self.shelves.retain(|shelved| shelved.place != place);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::BatchError;
 use liftbridge_partition::{Isolation, ReadBatches};
-use liftbridge_queues::{Given, Handout, MemberId, Offer, Piece, Place, Shelf, Want};
+use liftbridge_queues::{Given, Handout, MemberId, Offer, Piece, Shelf, StreamPartition, Want};
 use liftbridge_types::Offset;
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ const READ_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Shelved {
-    pub(super) place: Place,
+    pub(super) place: StreamPartition,
     start: Offset,
     is_new: bool,
     /// `None` while it is being read.
@@ -156,7 +156,7 @@ impl Led {
     }
 }
 
-fn handout(place: Place, piece: &Piece, given: Given) -> Result<Option<Handout>, BatchError> {
+fn handout(place: StreamPartition, piece: &Piece, given: Given) -> Result<Option<Handout>, BatchError> {
     let Given { offsets, tries, serial, is_alone } = given;
     let Some((first, last)) = offsets.first().zip(offsets.last()) else { return Ok(None) };
     let batch = piece.batch.part(&(first.start..last.end))?;

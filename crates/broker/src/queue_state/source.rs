@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BatchError, Record};
 use liftbridge_partition::{Isolation, Partition, ReadBatches, ReadClient, ReadFailure, SubscribeError};
-use liftbridge_queues::{Place, Shelf};
+use liftbridge_queues::{Shelf, StreamPartition};
 use liftbridge_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
@@ -22,7 +22,7 @@ pub(super) const RETRY_READ_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Source {
-    pub(crate) place: Place,
+    pub(crate) place: StreamPartition,
     pub(crate) partition: Arc<LocalPartition>,
     pub(crate) replica: Arc<Partition>,
     pub(crate) epoch: LeaderEpoch,
@@ -65,7 +65,7 @@ impl From<BatchError> for Unreadable {
 
 impl Source {
     /// `None` unless this server leads the partition. The partition does not pause itself while this lives.
-    pub(crate) fn of(queue: u64, place: Place, partition: &Arc<LocalPartition>) -> Option<Self> {
+    pub(crate) fn of(queue: u64, place: StreamPartition, partition: &Arc<LocalPartition>) -> Option<Self> {
         let (epoch, replica) = (partition.leadership_here()?, Arc::clone(partition.leading_replica()?));
         replica.published_state().count_group_reader(true);
         Some(Self { place, partition: Arc::clone(partition), replica, epoch, queue })

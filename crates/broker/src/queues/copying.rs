@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_queues::{DeadLetter, Fate, Leaving, Origin, Place};
+use liftbridge_queues::{DeadLetter, Fate, Leaving, Origin, StreamPartition};
 use liftbridge_types::{Message, Offset};
 use tokio::time::{Instant, sleep};
 
@@ -28,7 +28,7 @@ const PASS_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Where a pass over the leaving messages goes on.
-type Next = Option<(Place, Offset)>;
+type Next = Option<(StreamPartition, Offset)>;
 
 impl QueueCalls<'_> {
     pub(super) async fn copy_dead_letters(self, led: &LedQueue) -> Infallible {
@@ -122,7 +122,7 @@ fn dead_letter(
     Leaving { place, tries, death, .. }: &Leaving,
     record: &Record,
 ) -> Message {
-    let (Place { stream: stream_id, partition }, offset, time) = (*place, record.offset, record.time);
+    let (StreamPartition { stream: stream_id, partition }, offset, time) = (*place, record.offset, record.time);
     let letter = DeadLetter {
         queue: queue.name.to_string(),
         origin: Origin { stream: source.partition.route().stream.to_string(), stream_id, partition, offset, time },

@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::{PartitionRoute, SubscriptionPlace};
+use liftbridge_partition::{PartitionRoute, SubscriptionPermit};
 use liftbridge_queues::{
-    Handout, HandoutOutcome, Interest, MemberId, NotHeld, Parting, Place, QueueError, Settlement, Verdict, Want,
+    Handout, HandoutOutcome, Interest, MemberId, NotHeld, Parting, QueueError, Settlement, StreamPartition, Verdict,
+    Want,
 };
 use liftbridge_types::{NAME_BYTES_MAX, Offset};
 use tokio::sync::Notify;
@@ -34,7 +35,7 @@ pub struct QueueMember {
     id: MemberId,
     owner: Option<Owner>,
     woken: Arc<Notify>,
-    _place: Option<SubscriptionPlace>,
+    _place: Option<SubscriptionPermit>,
 }
 
 impl QueueCalls<'_> {
@@ -112,7 +113,7 @@ impl QueueMember {
     }
 
     /// Lets it read only these partitions.
-    pub fn read_only(&self, places: impl IntoIterator<Item = Place>) {
+    pub fn read_only(&self, places: impl IntoIterator<Item = StreamPartition>) {
         let interest = Interest::Partitions(places.into_iter().collect());
         self.led.change(|led| led.dispatcher.set_interest(self.id, interest));
     }
@@ -127,7 +128,7 @@ impl QueueMember {
     }
 
     /// The names of a partition that is served here.
-    pub fn route(&self, place: Place) -> Option<Arc<PartitionRoute>> {
+    pub fn route(&self, place: StreamPartition) -> Option<Arc<PartitionRoute>> {
         self.led.change(|led| led.source(place).map(|source| Arc::clone(source.partition.route())))
     }
 
@@ -196,7 +197,7 @@ impl QueueMember {
     /// When the member does not hold one of the messages. Then no ack counts.
     pub fn settle_held(
         &self,
-        place: Place,
+        place: StreamPartition,
         verdicts: &[(Range<Offset>, Verdict)],
     ) -> Result<impl Future<Output = bool> + use<>, NotHeld> {
         let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, place, verdicts))?;

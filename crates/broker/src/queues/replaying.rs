@@ -10,8 +10,8 @@ use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Isolation, PartitionRoute, StartPosition};
 use liftbridge_queues::{
-    DeadLetter, Head, Original, PartitionChange, Place, QueueError, Reason, Replays, RetryMark, State, StateId,
-    StoreAction, retry_stream, revived,
+    DeadLetter, Head, Original, PartitionChange, QueueError, Reason, Replays, RetryMark, State, StateId, StoreAction,
+    StreamPartition, retry_stream, revived,
 };
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
 
@@ -34,7 +34,7 @@ pub struct ReadDeadLetters {
     /// Which letters count.
     pub filter: DeadLetterFilter,
     /// Where to go on.
-    pub from: DeadLetterPlace,
+    pub from: DeadLetterCursor,
 }
 
 /// Give the messages of those letters to their queue again.
@@ -63,7 +63,7 @@ pub struct DeadLetterFilter {
 
 /// A place in the dead letter stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DeadLetterPlace {
+pub struct DeadLetterCursor {
     /// The partition.
     pub partition: PartitionId,
     /// The offset.
@@ -95,7 +95,7 @@ pub struct DeadLetters {
     /// How many were published again.
     pub published_count: u64,
     /// `None` at the end.
-    pub next: Option<DeadLetterPlace>,
+    pub next: Option<DeadLetterCursor>,
 }
 
 /// One read of the dead letter stream.
@@ -189,13 +189,14 @@ impl QueueCalls<'_> {
                 self.node.replicas.streams.get(&origin.stream).filter(|it| queue.streams.contains_key(&it.name));
             match stream.filter(|stream| stream.partition(origin.partition).is_some()) {
                 Some(stream) => {
-                    let own = by_place.entry(Place { stream: stream.id, partition: origin.partition }).or_default();
+                    let own =
+                        by_place.entry(StreamPartition { stream: stream.id, partition: origin.partition }).or_default();
                     own.push((record.offset, Original { offset: origin.offset, time: origin.time }));
                 }
                 None => drop(gone.insert(record.offset)),
             }
         }
-        let reopen = |(place, own): (Place, Vec<(Offset, Original)>)| async move {
+        let reopen = |(place, own): (StreamPartition, Vec<(Offset, Original)>)| async move {
             let change = PartitionChange::Reopen(own.iter().map(|(_, original)| *original).collect());
             let missing = BTreeSet::from_iter(self.change_partition(queue, place, change).await?.gone);
             Ok::<_, QueueError>(own.into_iter().filter(move |(_, it)| missing.contains(it)).map(|(letter, _)| letter))
@@ -239,7 +240,8 @@ impl QueueCalls<'_> {
             self.node.replicas.streams.get(target.as_str()).ok_or_else(|| QueueError::NoStream(target.to_string()))?;
         let partition =
             stream.partition(from.partition).ok_or_else(|| QueueError::Invalid("`from` is no partition".to_owned()))?;
-        let replays = self.replays(queue, Place { stream: stream.id, partition: from.partition }, action).await?;
+        let replays =
+            self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, action).await?;
         let mut start = from.offset.max(filter.offset.unwrap_or_default());
         // A replay notes each letter that it passes.
         start = if action == StoreAction::Load { start.min(replays.reach()) } else { start };
@@ -260,13 +262,13 @@ impl QueueCalls<'_> {
         }
         let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
         found.next = match span.end < end.min(high_watermark) {
-            true => Some(DeadLetterPlace { offset: span.end, end: Some(end), ..*from }),
-            false => later.map(|partition| DeadLetterPlace { partition, ..DeadLetterPlace::default() }),
+            true => Some(DeadLetterCursor { offset: span.end, end: Some(end), ..*from }),
+            false => later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() }),
         };
         Ok(Scan { replays, span, waiting, found })
     }
 
-    async fn replays(self, queue: &Queue, place: Place, action: StoreAction) -> Result<Replays, QueueError> {
+    async fn replays(self, queue: &Queue, place: StreamPartition, action: StoreAction) -> Result<Replays, QueueError> {
         let id = StateId { queue: queue.id, generation: StateId::REPLAYS, place };
         let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
         let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_metadata_raft::Queue;
-use liftbridge_queues::{Head, Place, QueueError, State, StoreAction};
+use liftbridge_queues::{Head, QueueError, State, StoreAction, StreamPartition};
 use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -171,7 +171,7 @@ impl QueueCalls<'_> {
     async fn load(
         self,
         led: &Arc<LedQueue>,
-        mut sources: BTreeMap<Place, Arc<Source>>,
+        mut sources: BTreeMap<StreamPartition, Arc<Source>>,
         claims: Vec<State>,
     ) -> Result<(), QueueError> {
         let (answer, mut result) = (self.ask_store(led.id, StoreAction::Load, claims).await?, Ok(()));

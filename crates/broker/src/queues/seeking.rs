@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Isolation, StartPosition};
-use liftbridge_queues::{ChangePartition, Changed, Original, PartitionChange, Place, QueueError};
+use liftbridge_queues::{ChangePartition, Changed, Original, PartitionChange, QueueError, StreamPartition};
 use liftbridge_types::{Offset, PartitionId, QueueStart};
 use tokio::time::{Instant, sleep};
 
@@ -46,7 +46,7 @@ pub enum SeekTo {
     /// One outside of a partition becomes its start or its end.
     Offset(Offset),
     /// The same for each of these partitions. The other ones stay as they are.
-    Offsets(BTreeMap<Place, Offset>),
+    Offsets(BTreeMap<StreamPartition, Offset>),
 }
 
 impl QueueCalls<'_> {
@@ -151,7 +151,7 @@ impl QueueCalls<'_> {
     pub(super) async fn change_partition(
         self,
         queue: &Queue,
-        place: Place,
+        place: StreamPartition,
         change: PartitionChange,
     ) -> Result<Changed, QueueError> {
         let call = ChangePartition { queue: queue.id, version: queue.version, place, change };

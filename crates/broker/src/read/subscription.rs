@@ -5,7 +5,7 @@ use std::sync::Arc;
 use liftbridge_partition::{BatchDelivery, Delivery, PartitionRoute, SubscriptionEnd};
 use liftbridge_types::Offset;
 
-use crate::group_state::{ReaderPlace, lost};
+use crate::group_state::{ReaderPermit, lost};
 
 /// A running subscription. Drop it to end it.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct Subscription {
 #[derive(Debug)]
 pub(crate) struct GroupReading {
     /// The group's place at the partition. If the place is lost, the subscription ends.
-    pub(crate) place: ReaderPlace,
+    pub(crate) place: ReaderPermit,
     /// The first message, if the consumer asked for another one.
     pub(crate) moved_to: Option<Offset>,
     /// Whether the partition pauses automatically when nothing is published.

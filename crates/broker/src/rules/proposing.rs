@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Part, ProposalOutcome, ProposeError, Standing, Unavailable};
+use liftbridge_metadata_raft::{Part, ProposalOutcome, ProposeError, RaftStatus, Unavailable};
 use liftbridge_types::BrokerId;
 
 /// The wait before a server that was not the controller is asked again. A change of controller ends the wait early.
@@ -21,11 +21,11 @@ pub(crate) enum Proposer<'a> {
 }
 
 /// The server that can propose a command, by what this server knows.
-pub(crate) fn proposer(standing: &Standing) -> Proposer<'_> {
-    match (standing.part, &standing.controller) {
+pub(crate) fn proposer(raft_status: &RaftStatus) -> Proposer<'_> {
+    match (raft_status.part, &raft_status.controller) {
         (Part::Controller, _) => Proposer::Here,
         // The only server of a cluster is its controller, or is about to be.
-        _ if standing.alone => Proposer::Here,
+        _ if raft_status.alone => Proposer::Here,
         (_, Some(controller)) => Proposer::Controller(&controller.broker),
         (_, None) => Proposer::Unknown,
     }
@@ -82,11 +82,11 @@ mod tests {
     fn a_command_goes_to_the_controller() {
         let b = BrokerId::new("b").unwrap();
         let controller = Some(ControllerAddress { broker: b.clone(), peer_address: None });
-        let standing = |part, controller, alone| Standing { part, controller, alone };
-        assert_eq!(proposer(&standing(Part::Member, controller.clone(), false)), Proposer::Controller(&b));
-        assert_eq!(proposer(&standing(Part::Controller, controller, false)), Proposer::Here);
-        assert_eq!(proposer(&standing(Part::Member, None, true)), Proposer::Here);
-        assert_eq!(proposer(&standing(Part::Member, None, false)), Proposer::Unknown);
+        let raft_status = |part, controller, alone| RaftStatus { part, controller, alone };
+        assert_eq!(proposer(&raft_status(Part::Member, controller.clone(), false)), Proposer::Controller(&b));
+        assert_eq!(proposer(&raft_status(Part::Controller, controller, false)), Proposer::Here);
+        assert_eq!(proposer(&raft_status(Part::Member, None, true)), Proposer::Here);
+        assert_eq!(proposer(&raft_status(Part::Member, None, false)), Proposer::Unknown);
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl SchemaCalls<'_> {
 
     async fn next_round(self) -> Result<(), String> {
         if self.broker.agreed(SCHEMAS.name).is_none() {
-            if self.node.member.has_opened() && self.node.member.standing.borrow().alone {
+            if self.node.member.has_opened() && self.node.member.raft_status.borrow().alone {
                 return Ok(());
             }
             // Another server may have created it a moment ago. Only the controller can tell.

@@ -24,7 +24,7 @@ use std::time::Duration;
 use liftbridge_commitlog::Journal;
 use liftbridge_metadata_raft::{
     Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
-    Part, Ports, Presence, Recovery, Standing, Stream, note_joined,
+    Part, Ports, Presence, RaftStatus, Recovery, Stream, note_joined,
 };
 use liftbridge_partition::{
     Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, settle_side_by_side, spawn_blocking,
@@ -141,13 +141,13 @@ pub(crate) async fn begin_node(
         observe(&applied);
         if has_threads() { drop(deliver.blocking_send(applied)) } else { drop(deliver.try_send(applied)) }
     };
-    let (stand, standing) = watch::channel(Standing { part: Part::Member, controller: None, alone: true });
+    let (stand, raft_status) = watch::channel(RaftStatus { part: Part::Member, controller: None, alone: true });
     let for_opening = identity.clone();
     let opened = on_a_thread(&config, move |config| open_metadata(config, &for_opening, deliver, stand)).await?;
     let Opened { metadata, recovery, journal, unremoved, missing } = opened;
     let (carried_out, progress) = Progress::starting_at(recovery.index);
     let peers = Arc::clone(&config.cluster.peers);
-    let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, standing, progress));
+    let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, raft_status, progress));
     let files = SharedFiles { known_logs: Arc::clone(&identity.known_logs), journal };
     let replicas = LocalReplicas::start(Arc::clone(&member), &config, files, clock);
     let shared_tables = Arc::default();
@@ -292,7 +292,7 @@ fn open_metadata(
     config: &BrokerConfig,
     identity: &Identity,
     deliver: impl Fn(Applied) + Send + 'static,
-    stand: watch::Sender<Standing>,
+    stand: watch::Sender<RaftStatus>,
 ) -> Result<Opened, StartError> {
     let volume = &*config.volume;
     let options = MetadataOptions {
@@ -311,7 +311,7 @@ fn open_metadata(
     let ports = Ports {
         deliver: Box::new(deliver),
         send: Box::new(move |to, message| peers.send_metadata(to, message.into())),
-        stand: Box::new(move |standing| drop(stand.send_replace(standing.clone()))),
+        stand: Box::new(move |raft_status| drop(stand.send_replace(raft_status.clone()))),
     };
     let open = if has_threads() { Metadata::open } else { Metadata::open_without_thread };
     let (metadata, recovery) = open(volume, &options, ports).map_err(|error| match error.is_lasting() {
@@ -358,7 +358,7 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
 /// can usually lose another one.
 async fn be_heard_of(node: &Node, voters_max: Option<usize>, timeout: Duration) {
     let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
-    let is_unheard = || (is_fenced() || is_to_vote(node, voters_max)) && !node.member.standing.borrow().alone;
+    let is_unheard = || (is_fenced() || is_to_vote(node, voters_max)) && !node.member.raft_status.borrow().alone;
     wait_while(node, is_unheard, timeout).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_metadata_raft::Standing;
+use liftbridge_metadata_raft::RaftStatus;
 
 use crate::broker::Broker;
 use crate::cluster::Readiness;
@@ -48,7 +48,7 @@ impl Broker {
     pub async fn kept_waiting(&self) {
         tokio::time::sleep(REGISTRATION_TIMEOUT).await;
         let was_member = self.node.member.metadata.state().brokers().get(&self.node.member.id).is_some();
-        let Standing { alone, .. } = *self.node.member.standing.borrow();
+        let RaftStatus { alone, .. } = *self.node.member.raft_status.borrow();
         if !was_member || alone || self.node.member.is_registered() {
             std::future::pending::<()>().await;
         }

@@ -62,7 +62,7 @@ async fn propose(
     question: &Question,
 ) -> Result<RegistrationStep, StartError> {
     let outcome = member.agreement.agree(registration.command()).await;
-    let step = registration.on_proposed(outcome.clone(), member.standing.borrow().alone);
+    let step = registration.on_proposed(outcome.clone(), member.raft_status.borrow().alone);
     if let (RegistrationStep::Propose, Err(reason)) = (&step, outcome) {
         tracing::info!(%reason, "not registered yet: waiting for the other servers of the cluster");
         ask_whether_removed(member, question).await;

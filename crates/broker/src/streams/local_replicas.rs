@@ -187,7 +187,7 @@ impl LocalReplicas {
     pub(crate) async fn hear_until(&self, is_known: impl Fn() -> bool) {
         let end = Instant::now() + HEARSAY_TIMEOUT;
         let mut carried_out = self.member.agreement.carried_out();
-        while !is_known() && !self.member.standing.borrow().alone {
+        while !is_known() && !self.member.raft_status.borrow().alone {
             match tokio::time::timeout_at(end, self.member.agreement.carried_out_after(carried_out)).await {
                 Ok(Some(index)) => carried_out = index,
                 Ok(None) | Err(_) => return,

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use liftbridge_auth::Owner;
 use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_transactions::{
-    ChangeName, Coordinator, Dialect, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName,
-    Participant, Producer, Serial, Standing, TransactionError, Woken, partition_of_id, partition_of_name,
+    AskOutcome, ChangeName, Coordinator, Dialect, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name,
+    OpenName, Participant, Producer, Serial, TransactionError, Woken, partition_of_id, partition_of_name,
 };
 use liftbridge_types::{BrokerId, PartitionId, ProducerId};
 
@@ -57,9 +57,9 @@ impl TransactionCalls<'_> {
         Ok(ended)
     }
 
-    pub(crate) async fn standing_here(self, request: Standing) -> Answer<Option<Marker>> {
+    pub(crate) async fn outcome_here(self, request: AskOutcome) -> Answer<Option<Marker>> {
         let shard = self.coordinator(partition_of_id(request.producer.id)).await?;
-        shard.with(|it| it.standing(request)).await.map_err(unavailable)
+        shard.with(|it| it.outcome_of(request)).await.map_err(unavailable)
     }
 
     pub(crate) async fn list_here(self, request: ListNames) -> Answer<Vec<Name>> {

@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use liftbridge_coordinator::CoordinatorRuntime;
 use liftbridge_groups::KeepsPositions;
 use liftbridge_partition::PublishError;
-use liftbridge_transactions::{Participant, Producer, Standing, partition_of_id};
+use liftbridge_transactions::{AskOutcome, Participant, Producer, partition_of_id};
 use tokio::task::JoinSet;
 
 use super::participating::TIMEOUT;
@@ -103,8 +103,9 @@ impl TransactionCalls<'_> {
                 let target = self.target_of(participant).ok_or(PublishError::NotLeader)?;
                 return self.broker.publishing().settle(&target, producer.id).await;
             }
-            let standing = self.node.ask_coordinator(partition_of_id(producer.id), Standing { producer, participant });
-            let Some(marker) = standing.await? else { return Ok(false) };
+            let outcome_of =
+                self.node.ask_coordinator(partition_of_id(producer.id), AskOutcome { producer, participant });
+            let Some(marker) = outcome_of.await? else { return Ok(false) };
             self.write_marker(participant, marker).await.map(|()| true)
         };
         if let Ok(Ok(true)) = tokio::time::timeout(TIMEOUT, repairing).await {

@@ -14,14 +14,14 @@ const HANDED_OVER_BYTES_MIN: usize = 64 * 1024;
 
 /// The state of a log when a batch is appended to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct Watermarks {
     /// Everything before this offset is on stable storage. `None` if unknown.
     pub(crate) stable_end: Option<Offset>,
     /// Everything before this offset is committed. `None` if unknown.
     pub(crate) high_watermark: Option<Offset>,
 }
 
-impl Standing {
+impl Watermarks {
     /// As the header of a batch at `base` says it: up to that batch at most.
     pub(super) fn before(self, base: Offset) -> Self {
         let before = |end: Option<Offset>| end.map(|end| end.min(base));
@@ -216,7 +216,7 @@ impl BatchBuilder {
         base_offset: Offset,
         leader_epoch: LeaderEpoch,
         append_time: Timestamp,
-        standing: Standing,
+        watermarks: Watermarks,
     ) -> (BatchHeader, &[u8]) {
         debug_assert!(!self.is_empty(), "a batch has at least one record");
         let role = self.role();
@@ -225,7 +225,7 @@ impl BatchBuilder {
             true => (self.packer.batch(), self.compression.codec()),
             false => (&mut self.batch[..], Codec::None),
         };
-        let Standing { stable_end, high_watermark } = standing.before(base_offset);
+        let Watermarks { stable_end, high_watermark } = watermarks.before(base_offset);
         let header = BatchHeader {
             base_offset,
             leader_epoch,
@@ -253,7 +253,7 @@ impl BatchBuilder {
         if self.is_empty() {
             return None;
         }
-        self.seal(Offset::ZERO, LeaderEpoch::default(), Timestamp::default(), Standing::default());
+        self.seal(Offset::ZERO, LeaderEpoch::default(), Timestamp::default(), Watermarks::default());
         Some(self.take_copy().unwrap_or_else(|| self.take_memory(vec![0; HEADER_BYTES])))
     }
 

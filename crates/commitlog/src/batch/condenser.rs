@@ -203,13 +203,13 @@ mod tests {
     use liftbridge_types::{LeaderEpoch, Timestamp};
 
     use super::*;
-    use crate::batch::{BatchBuilder, Standing};
+    use crate::batch::{BatchBuilder, Watermarks};
 
     fn batch(base: u64, epoch: u64, keys: &[&str]) -> Batch {
         let mut builder = BatchBuilder::new();
         keys.iter().for_each(|key| builder.push(Some(key.as_bytes()), b"some value", &[]).unwrap());
         let time = Timestamp::from_nanos(base.cast_signed() * 1000);
-        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(epoch), time, Standing::default());
+        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(epoch), time, Watermarks::default());
         Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
     }
 

@@ -13,7 +13,7 @@ use liftbridge_types::{
 };
 use thiserror::Error;
 
-use crate::batch::builder::{BatchBuilder, Standing};
+use crate::batch::builder::{BatchBuilder, Watermarks};
 use crate::batch::header::{BatchHeader, FLAG_CODEC_MASK, FLAGS_AT, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
 use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchRole, OpenBatch};
 use crate::codec::Cursor;
@@ -326,9 +326,9 @@ impl EncodedBatch {
         base_offset: Offset,
         leader_epoch: LeaderEpoch,
         append_time: Timestamp,
-        standing: Standing,
+        watermarks: Watermarks,
     ) -> (BatchHeader, Vec<u8>) {
-        let Standing { stable_end, high_watermark } = standing.before(base_offset);
+        let Watermarks { stable_end, high_watermark } = watermarks.before(base_offset);
         let header = BatchHeader { base_offset, leader_epoch, append_time, stable_end, high_watermark, ..self.header };
         header.encode_leader_part_into(&mut self.bytes);
         (header, self.bytes)

@@ -125,7 +125,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::batch::{BatchBuilder, Standing};
+    use crate::batch::{BatchBuilder, Watermarks};
 
     proptest! {
         #[test]
@@ -143,7 +143,7 @@ mod tests {
                 builder.compress_with("lz4".parse::<Compression>().unwrap());
             }
             let (_, bytes) =
-                builder.seal(Offset::new(7), LeaderEpoch::new(1), Timestamp::from_nanos(5), Standing::default());
+                builder.seal(Offset::new(7), LeaderEpoch::new(1), Timestamp::from_nanos(5), Watermarks::default());
             let bytes = Bytes::copy_from_slice(bytes);
             let (batch, open) = (Batch::parse(&bytes).unwrap(), OpenBatch::parse(&bytes).unwrap());
             prop_assert_eq!(open.records().count(), messages.len());

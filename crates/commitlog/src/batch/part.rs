@@ -86,7 +86,7 @@ mod tests {
     use liftbridge_types::LeaderEpoch;
 
     use super::*;
-    use crate::batch::{BatchBuilder, Standing};
+    use crate::batch::{BatchBuilder, Watermarks};
 
     fn offsets(start: u64, end: u64) -> Range<Offset> {
         Offset::new(start)..Offset::new(end)
@@ -96,8 +96,8 @@ mod tests {
     fn batch() -> Batch {
         let mut builder = BatchBuilder::new();
         (0..10).for_each(|number| builder.push(Some(b"key"), format!("value {number}").as_bytes(), &[]).unwrap());
-        let standing = Standing { stable_end: Some(Offset::new(90)), high_watermark: Some(Offset::new(80)) };
-        let (_, bytes) = builder.seal(Offset::new(100), LeaderEpoch::new(3), Timestamp::from_nanos(5), standing);
+        let watermarks = Watermarks { stable_end: Some(Offset::new(90)), high_watermark: Some(Offset::new(80)) };
+        let (_, bytes) = builder.seal(Offset::new(100), LeaderEpoch::new(3), Timestamp::from_nanos(5), watermarks);
         Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
     }
 

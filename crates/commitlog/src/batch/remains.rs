@@ -169,12 +169,12 @@ mod tests {
 
     use super::*;
     use crate::batch::condenser::{Condenser, Fate};
-    use crate::batch::{Batch, BatchBuilder, Standing};
+    use crate::batch::{Batch, BatchBuilder, Watermarks};
 
     fn batch(records: u32, value: &[u8]) -> Vec<u8> {
         let mut builder = BatchBuilder::new();
         (0..records).for_each(|_| builder.push(None, value, &[]).unwrap());
-        builder.seal(Offset::new(7), LeaderEpoch::new(3), Timestamp::from_nanos(5), Standing::default()).1.to_vec()
+        builder.seal(Offset::new(7), LeaderEpoch::new(3), Timestamp::from_nanos(5), Watermarks::default()).1.to_vec()
     }
 
     #[test]

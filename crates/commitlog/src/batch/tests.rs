@@ -45,9 +45,9 @@ fn build(inputs: &[Input], base: u64, time: i64) -> Bytes {
 
 fn seal(builder: &mut BatchBuilder, base: u64, time: i64) -> Bytes {
     let (stable, committed) = (Offset::new(base.saturating_sub(3)), Offset::new(base.saturating_sub(5)));
-    let standing = Standing { stable_end: Some(stable), high_watermark: Some(committed) };
+    let watermarks = Watermarks { stable_end: Some(stable), high_watermark: Some(committed) };
     let time = Timestamp::from_nanos(time);
-    let (header, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(9), time, standing);
+    let (header, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(9), time, watermarks);
     assert_eq!(header.bytes as usize, bytes.len());
     Bytes::copy_from_slice(bytes)
 }
@@ -178,9 +178,9 @@ fn an_end_too_far_off_is_unknown() {
     let mut builder = BatchBuilder::new();
     builder.push(None, b"v", &[]).unwrap();
     let mut ends = |base: u64, stable_end: Option<u64>, high_watermark: Option<u64>| {
-        let standing =
-            Standing { stable_end: stable_end.map(Offset::new), high_watermark: high_watermark.map(Offset::new) };
-        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(1), Timestamp::EPOCH, standing);
+        let watermarks =
+            Watermarks { stable_end: stable_end.map(Offset::new), high_watermark: high_watermark.map(Offset::new) };
+        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(1), Timestamp::EPOCH, watermarks);
         let part = BatchHeader::peek(bytes).unwrap();
         (part.stable_end.map(Offset::get), part.high_watermark.map(Offset::get))
     };
@@ -355,7 +355,7 @@ fn fill(builder: &mut BatchBuilder) -> Vec<u8> {
     for value in 0..100_u64 {
         builder.push(Some(b"key"), &value.to_le_bytes(), &[]).unwrap();
     }
-    let (_, bytes) = builder.seal(Offset::ZERO, LeaderEpoch::new(1), Timestamp::EPOCH, Standing::default());
+    let (_, bytes) = builder.seal(Offset::ZERO, LeaderEpoch::new(1), Timestamp::EPOCH, Watermarks::default());
     bytes.to_vec()
 }
 

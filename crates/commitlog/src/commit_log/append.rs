@@ -9,7 +9,7 @@ use liftbridge_types::{LeaderEpoch, Offset, StreamCompression, SyncPolicy, Times
 
 use super::durability::sync_unless_failed;
 use super::{Active, CommitLog};
-use crate::batch::{Batch, BatchBuilder, BatchHeader, BatchRole, EncodedBatch, Standing};
+use crate::batch::{Batch, BatchBuilder, BatchHeader, BatchRole, EncodedBatch, Watermarks};
 use crate::encryption::data_key::ENCRYPTION_BYTES;
 use crate::encryption::{KeyError, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError};
@@ -53,11 +53,11 @@ impl CommitLog {
         self.prepare_transactions(role == BatchRole::Plain)?;
         let end = base.plus(u64::from(builder.record_count()));
         self.prepare_active((time, time), (builder.bytes() + ENCRYPTION_BYTES) as u64, end)?;
-        let standing = self.standing();
+        let watermarks = self.watermarks();
         if let StreamCompression::Always(compression) = self.options.compression {
             builder.compress_with(compression);
         }
-        let (header, bytes) = builder.seal(base, epoch, time, standing);
+        let (header, bytes) = builder.seal(base, epoch, time, watermarks);
         let stored = self.active_segment().stored(&header, bytes).map_err(AppendError::Key)?;
         let position = self.write(&mut [IoSlice::new(&stored)])?;
         let stored_bytes = stored.len() as u64;
@@ -86,7 +86,7 @@ impl CommitLog {
         self.prepare_transactions(role == BatchRole::Plain)?;
         let end = base.plus(u64::from(batch.offset_count()));
         self.prepare_active((time, time), (batch.bytes() + ENCRYPTION_BYTES) as u64, end)?;
-        let (header, bytes) = batch.seal(base, epoch, time, self.standing());
+        let (header, bytes) = batch.seal(base, epoch, time, self.watermarks());
         let stored = self.active_segment().stored(&header, &bytes).map_err(AppendError::Key)?;
         let position = self.write(&mut [IoSlice::new(&stored)])?;
         let stored_bytes = stored.len() as u64;
@@ -96,10 +96,10 @@ impl CommitLog {
     }
 
     /// What is durable and committed now, for the header of the next batch.
-    fn standing(&self) -> Standing {
+    fn watermarks(&self) -> Watermarks {
         let claimed = if self.claims_only_committed { self.high_watermark } else { Offset::MAX };
         let stable_end = (self.options.sync == SyncPolicy::Commit).then(|| self.durable_end().min(claimed));
-        Standing { stable_end, high_watermark: Some(self.high_watermark) }
+        Watermarks { stable_end, high_watermark: Some(self.high_watermark) }
     }
 
     /// Appends batches from another log unchanged, after verifying all of them.

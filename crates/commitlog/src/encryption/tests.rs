@@ -235,8 +235,12 @@ fn a_batch_that_was_moved_or_changed_with_good_checksums_is_damage() {
     builder.push(Some(b"key"), b"some value", &[]).unwrap();
     let key = data_key::DataKey::new(&[7; 32]);
     let mut seal = |offset: u64| {
-        let (header, bytes) =
-            builder.seal(Offset::new(offset), LeaderEpoch::new(1), Timestamp::EPOCH, crate::batch::Standing::default());
+        let (header, bytes) = builder.seal(
+            Offset::new(offset),
+            LeaderEpoch::new(1),
+            Timestamp::EPOCH,
+            crate::batch::Watermarks::default(),
+        );
         let mut sealed = Vec::new();
         key.seal(&header, bytes, &mut sealed).unwrap();
         (Bytes::copy_from_slice(bytes), Batch::verify(&sealed.into()).unwrap())

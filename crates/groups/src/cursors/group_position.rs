@@ -19,7 +19,7 @@ use liftbridge_types::{Offset, PartitionId, group_of_cursor};
 use super::SetCursor;
 use super::circumstances::Circumstances;
 use super::errors::CursorError;
-use super::group_place::next_behind;
+use super::position_encoding::next_behind;
 use super::record::{Cursor, Replay};
 use super::requests::PartitionExtent;
 use crate::members::GroupReader;

@@ -18,9 +18,9 @@ use liftbridge_types::{Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::circumstances::Circumstances;
 use super::errors::CursorError;
-use super::group_place::{GroupPlace, next_behind, place_before, place_of_key};
 use super::group_position;
 use super::index::{CursorIndex, MaybeLost};
+use super::position_encoding::{GroupPartition, next_behind, partition_of_cursor_key, position_before};
 use super::record::{Cursor, Pending, Replay, message};
 use super::replaying::{ConnectionId, Replaying};
 use super::requests::{CursorName, PartitionExtent, PositionCorrection, SetCursor};
@@ -212,13 +212,13 @@ impl Cursors {
 
     /// The ids of the consumer groups that have positions here, from the first one after `after`.
     pub fn groups(&self, after: &str) -> BTreeSet<String> {
-        let groups = self.committed.keys().filter_map(place_of_key).filter(|(group, _)| *group > after);
+        let groups = self.committed.keys().filter_map(partition_of_cursor_key).filter(|(group, _)| *group > after);
         groups.map(|(group, _)| group.to_owned()).collect()
     }
 
     /// The partitions in which the group has positions here, including those of deleted streams.
-    pub fn places(&self, group: &str) -> BTreeSet<GroupPlace> {
-        let places = self.committed.keys().filter_map(place_of_key).filter(|(owner, _)| *owner == group);
+    pub fn places(&self, group: &str) -> BTreeSet<GroupPartition> {
+        let places = self.committed.keys().filter_map(partition_of_cursor_key).filter(|(owner, _)| *owner == group);
         places.map(|(_, place)| place).collect()
     }
 
@@ -226,9 +226,9 @@ impl Cursors {
     pub fn positions(
         &self,
         id_of: impl Fn(&str) -> Option<StreamId>,
-    ) -> impl Iterator<Item = (String, GroupPlace, Offset)> {
+    ) -> impl Iterator<Item = (String, GroupPartition, Offset)> {
         self.committed.entries().filter_map(move |(key, cursor)| {
-            let (group, place) = place_of_key(key)?;
+            let (group, place) = partition_of_cursor_key(key)?;
             let is_present = cursor.is_of(Some(id_of(&place.stream)?));
             is_present.then(|| (group.to_owned(), place, next_behind(cursor.position)))
         })
@@ -325,7 +325,7 @@ impl Cursors {
                 (position, Some(replay))
             }
             Some(present) => return Ok(next_behind(present.position)),
-            None => (place_before(goes_on_at), None),
+            None => (position_before(goes_on_at), None),
         };
         let replay = replay.map(|replay| Replay { begins: false, ..replay });
         self.store(

@@ -6,8 +6,8 @@ use liftbridge_auth::Owner;
 use liftbridge_coordinator::Millis;
 use liftbridge_kafka_codec::{ErrorCode, Field as _};
 
+use super::owner_budget::{ENTRY_BYTES, Held};
 use super::record::{FORM, Profile, StoredConsumer, StoredPartition, Topic};
-use super::room::{ENTRY_BYTES, Held};
 use super::rules::GroupRules;
 
 /// The epoch of a static member whose process has stopped. It keeps its partitions for one session.

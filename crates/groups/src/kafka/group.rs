@@ -9,8 +9,8 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{join_group, sync_group};
 
 use super::consumers::Consumers;
+use super::owner_budget::{ENTRY_BYTES, Held, OwnerBudget};
 use super::record::{GroupRecord, KeptOffset, PendingOffset, StoredGroup, StoredMember, with_owners};
-use super::room::{ENTRY_BYTES, Held, Room};
 use super::rules::GroupRules;
 
 /// How long a group without members and offsets is kept. It has nothing that an operator could delete.
@@ -67,7 +67,7 @@ pub struct Joiner {
 pub(super) struct Step<'a> {
     pub(super) now: Millis,
     pub(super) rules: &'a GroupRules,
-    pub(super) room: Room,
+    pub(super) room: OwnerBudget,
     pub(super) effects: &'a mut Effects<Deferred>,
 }
 
@@ -288,7 +288,7 @@ impl Group {
     }
 
     /// Takes room for the group itself, if it is new or gets a longer protocol type. Returns its owner then.
-    pub(super) fn room_for_itself(&self, protocol_type: &str, room: &mut Room) -> Option<Held> {
+    pub(super) fn room_for_itself(&self, protocol_type: &str, room: &mut OwnerBudget) -> Option<Held> {
         let bytes = if self.is_void() { 0 } else { self.own_bytes(&self.protocol_type) };
         room.resize(&Held { owner: self.owner.clone(), bytes }, self.own_bytes(protocol_type))
     }

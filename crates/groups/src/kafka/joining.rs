@@ -8,7 +8,7 @@ use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 
 use super::consumer::Catalog;
 use super::group::{Deferred, Group, Joiner, Member, Phase, Promise, Step};
-use super::room::{GROUP_RECORD, Held};
+use super::owner_budget::{GROUP_RECORD, Held};
 
 /// The most members of one group.
 pub(super) const MEMBERS_MAX: usize = 10_000;

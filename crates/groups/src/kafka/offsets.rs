@@ -3,8 +3,8 @@
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 
 use super::group::{Group, Step};
+use super::owner_budget::{ENTRY_BYTES, Held, OwnerBudget};
 use super::record::{Committed, GroupRecord, KeptOffset, with_owners, with_pending};
-use super::room::{ENTRY_BYTES, Held, Room};
 use crate::copies::copy_header;
 use crate::pending::Transaction;
 
@@ -50,7 +50,7 @@ impl Group {
         &self,
         place: &(String, i32),
         committed: &Committed,
-        room: &mut Room,
+        room: &mut OwnerBudget,
     ) -> Option<Held> {
         let before = self.offsets.get(place).map(|kept| kept.held(&place.0)).unwrap_or_default();
         room.resize(&before, offset_bytes(&place.0, committed))

@@ -8,8 +8,8 @@ use liftbridge_partition::{Marker, Outcome};
 
 use super::group::{Group, Step};
 use super::offsets::offset_bytes;
+use super::owner_budget::Held;
 use super::record::{Committed, KeptOffset, PendingOffset};
-use super::room::Held;
 use crate::pending::Transaction;
 
 /// The most memory for the pending offsets of one partition. They share a record.

@@ -14,8 +14,8 @@ use liftbridge_kafka_codec::{ErrorCode, Field as _, consumer_protocol};
 use super::consumer::{Consumer, Partition};
 use super::group::{Group, Phase, Step};
 use super::joining::{MEMBERS_MAX, NO_ROOM, RECORD_BYTES};
+use super::owner_budget::{CONSUMER_RECORD, Held};
 use super::record::{FORM, GroupRecord, Profile, StoredEpoch, with_owners};
-use super::room::{CONSUMER_RECORD, Held};
 
 /// The bytes of one partition in the record of a member.
 const RECORD_PARTITION_BYTES: usize = 17;

@@ -15,8 +15,8 @@ use super::consumer::{Catalog, Consumer, Partition};
 use super::fencing::Committer;
 use super::group::{Deferred, Group, Joiner, Phase, Step};
 use super::heartbeats::{Beat, Heard};
+use super::owner_budget::{MEMORY, OwnerBudget};
 use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup, owners_in, pending_in};
-use super::room::{MEMORY, Room};
 use super::rules::GroupRules;
 use crate::copies::{PositionCopy, is_copy};
 use crate::pending::{KeepsPositions, Transaction};
@@ -312,11 +312,15 @@ impl Groups {
         self.entries.entry(id.to_owned()).or_insert_with(new)
     }
 
-    fn room_of(&self, owner: Option<&Owner>) -> Room {
-        Room { owner: owner.cloned(), share: self.holdings.share(owner, self.rules.bytes_max as u64), refusal: None }
+    fn room_of(&self, owner: Option<&Owner>) -> OwnerBudget {
+        OwnerBudget {
+            owner: owner.cloned(),
+            share: self.holdings.share(owner, self.rules.bytes_max as u64),
+            refusal: None,
+        }
     }
 
-    fn note_refusal(&mut self, Room { owner, refusal, .. }: Room) {
+    fn note_refusal(&mut self, OwnerBudget { owner, refusal, .. }: OwnerBudget) {
         self.effects.refusals.extend(refusal.map(|table| Refused { table, owner }));
     }
 

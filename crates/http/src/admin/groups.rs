@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use liftbridge_auth::{Action, Authorized, Kind, Resource};
-use liftbridge_broker::{GroupLag, GroupName, GroupPlace, MemberView, ReportTopic};
+use liftbridge_broker::{GroupLag, GroupName, GroupPartition, MemberView, ReportTopic};
 use liftbridge_gate::Need;
 use serde_json::{Value, json};
 
@@ -45,7 +45,7 @@ pub(super) async fn list(Caller { broker, gate }: &Caller, mut parameters: Param
 pub(super) struct Group {
     pub(super) name: GroupName,
     pub(super) members: Vec<MemberView>,
-    pub(super) places: Vec<GroupPlace>,
+    pub(super) places: Vec<GroupPartition>,
     /// Whether each server has reported its part.
     pub(super) is_complete: bool,
     state: Option<String>,

@@ -2,8 +2,8 @@
 
 use futures_util::{StreamExt as _, stream};
 use liftbridge_broker::{
-    DeadLetterFilter, DeadLetterPlace, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay, SeekQueue,
-    SeekTo, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay,
+    SeekQueue, SeekTo, named_streams,
 };
 use liftbridge_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -24,12 +24,12 @@ const PARTS_MAX: usize = 32;
 #[derive(Deserialize)]
 pub(super) struct ReplayPart {
     queue: String,
-    from: Option<Place>,
+    from: Option<DeadLetterCursorText>,
 }
 
-/// A [`DeadLetterPlace`] with its offsets as text.
+/// A [`DeadLetterCursor`] with its offsets as text.
 #[derive(Deserialize, Serialize)]
-struct Place {
+struct DeadLetterCursorText {
     partition: u32,
     offset: String,
     end: Option<String>,
@@ -112,7 +112,7 @@ pub(super) async fn move_queue(call: &Call<'_>, target: Target) -> Result<Value,
 
 /// The oldest dead letters that wait for a replay.
 pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
-    let (mut letters, mut next) = (Vec::new(), Some(DeadLetterPlace::default()));
+    let (mut letters, mut next) = (Vec::new(), Some(DeadLetterCursor::default()));
     for _ in 0..PARTS_MAX {
         let Some(from) = next.filter(|_| letters.len() < ROWS_MAX) else { break };
         let part =
@@ -139,22 +139,24 @@ fn letter(FoundLetter { route, record, letter, .. }: &FoundLetter) -> Value {
 }
 
 pub(super) async fn replay(call: &Call<'_>, ReplayPart { queue, from }: ReplayPart) -> Result<Value, Refusal> {
-    let from = from.map(Place::parse).transpose()?.unwrap_or_default();
+    let from = from.map(DeadLetterCursorText::parse).transpose()?.unwrap_or_default();
     let queue = call.caller.find_queue(&call.broker, &queue).await?;
     let letters = ReadDeadLetters { queue, filter: DeadLetterFilter::default(), from };
     let done = call.caller.replay(&call.broker, Replay { letters, publishes: false }).await?;
-    Ok(json!({ "replayed": done.replayed_count, "gone": done.letters.len(), "next": done.next.map(Place::of) }))
+    Ok(
+        json!({ "replayed": done.replayed_count, "gone": done.letters.len(), "next": done.next.map(DeadLetterCursorText::of) }),
+    )
 }
 
-impl Place {
-    fn of(DeadLetterPlace { partition, offset, end }: DeadLetterPlace) -> Self {
+impl DeadLetterCursorText {
+    fn of(DeadLetterCursor { partition, offset, end }: DeadLetterCursor) -> Self {
         Self { partition: partition.get(), offset: offset.to_string(), end: end.map(|end| end.to_string()) }
     }
 
-    fn parse(self) -> Result<DeadLetterPlace, Refusal> {
+    fn parse(self) -> Result<DeadLetterCursor, Refusal> {
         let wrong = || failed("`from` is no place in the dead letter stream");
         let offset = |text: String| text.parse().map(Offset::new).map_err(|_| wrong());
-        Ok(DeadLetterPlace {
+        Ok(DeadLetterCursor {
             partition: PartitionId::new(self.partition).ok_or_else(wrong)?,
             offset: offset(self.offset)?,
             end: self.end.map(offset).transpose()?,

@@ -39,7 +39,7 @@ const UNKNOWN: Offset = Offset::new(i64::MAX.unsigned_abs());
 /// One client's search. Its waits are cancel safe.
 pub(crate) struct MergedReader {
     search: Arc<Search>,
-    lanes: Vec<Lane>,
+    scans: Vec<PartitionScan>,
     /// The partitions that may have more messages. The greatest turn is next.
     turns: BinaryHeap<Turn>,
     /// Why messages of partitions are left out.
@@ -59,7 +59,7 @@ struct Turn {
 }
 
 /// How far one partition is read.
-struct Lane {
+struct PartitionScan {
     partition: u32,
     /// Where this search began, and where the next window begins.
     start: Offset,
@@ -73,7 +73,7 @@ struct Lane {
     held: VecDeque<Match>,
 }
 
-impl Lane {
+impl PartitionScan {
     /// The position after the matches that were taken.
     fn position(&self, direction: Direction) -> Offset {
         self.held.front().map_or(self.edge, |next| direction.before(&next.record))
@@ -94,17 +94,25 @@ impl MergedReader {
         }
         let widths = if filter.is_empty() { FIRST_WIDTHS } else { FIRST_FILTERED_WIDTHS };
         let width = (widths / partitions.len().max(1) as u64).max(FIRST_WIDTH_MIN);
-        let lane = |partition| {
+        let scan = |partition| {
             let start = match &request.start {
                 // A partition that was added since has only newer messages.
                 Start::After(earlier) => earlier.of(partition).unwrap_or(Offset::ZERO),
                 Start::At(_) => UNKNOWN,
             };
-            Lane { partition, start, edge: start, end: Offset::MAX, width, is_finished: false, held: VecDeque::new() }
+            PartitionScan {
+                partition,
+                start,
+                edge: start,
+                end: Offset::MAX,
+                width,
+                is_finished: false,
+                held: VecDeque::new(),
+            }
         };
         let silent = |partition| Refusal::unavailable(format!("partition {partition} was not read in time"));
         let mut reader = Self {
-            lanes: partitions.clone().map(lane).collect(),
+            scans: partitions.clone().map(scan).collect(),
             troubles: partitions.map(silent).enumerate().collect(),
             turns: BinaryHeap::new(),
             meter: source.caller.gate.meter(Limit::Fetch),
@@ -118,10 +126,10 @@ impl MergedReader {
     }
 
     async fn read_first_windows(&mut self, start: &Start, width: u64) -> Result<(), Refusal> {
-        let (began, room) = (Instant::now(), HELD_BYTES_MAX / self.lanes.len().max(1));
+        let (began, room) = (Instant::now(), HELD_BYTES_MAX / self.scans.len().max(1));
         let wanted = if let Start::At(wanted) = start { Some(*wanted) } else { None };
-        let read = |(index, lane): (usize, &Lane)| {
-            let (search, partition, known) = (Arc::clone(&self.search), lane.partition, lane.start);
+        let read = |(index, scan): (usize, &PartitionScan)| {
+            let (search, partition, known) = (Arc::clone(&self.search), scan.partition, scan.start);
             let reading = async move {
                 let start = match wanted {
                     Some(wanted) => search.source.find(partition, wanted, began + ELECTION_TIMEOUT).await?,
@@ -135,13 +143,13 @@ impl MergedReader {
             };
             async move { (index, reading.await) }
         };
-        let reads = stream::iter(Vec::from_iter(self.lanes.iter().enumerate().map(read)));
+        let reads = stream::iter(Vec::from_iter(self.scans.iter().enumerate().map(read)));
         let mut reads = pin!(reads.buffer_unordered(LOOKUPS_AT_ONCE).take_until(sleep_until(began + TIMEOUT)));
         while let Some((index, read)) = reads.next().await {
             self.troubles.remove(&index);
             match read {
                 Ok((start, window)) => {
-                    self.lanes[index].start = start;
+                    self.scans[index].start = start;
                     self.take_in(Turn { rank: i64::MAX, index }, window);
                 }
                 Err(refusal) => self.leave_out(index, refusal)?,
@@ -152,30 +160,30 @@ impl MergedReader {
 
     /// Whether a match can be taken. If not, the reader must read on, unless it is at its end.
     pub(crate) fn has_match(&self) -> bool {
-        self.turns.peek().is_some_and(|turn| !self.lanes[turn.index].held.is_empty())
+        self.turns.peek().is_some_and(|turn| !self.scans[turn.index].held.is_empty())
     }
 
     /// The next match of all partitions, with its partition.
     pub(crate) fn take(&mut self) -> Option<(u32, Match)> {
         let index = self.turns.peek()?.index;
-        let found = self.lanes[index].held.pop_front()?;
+        let found = self.scans[index].held.pop_front()?;
         self.held_bytes = self.held_bytes.saturating_sub(found.memory_bytes());
         self.turns.pop();
         self.queue(Turn { rank: self.rank(found.record.time), index });
-        Some((self.lanes[index].partition, found))
+        Some((self.scans[index].partition, found))
     }
 
     /// The partition that has the next turn. `None` at the end of all partitions that can be read.
     pub(crate) fn next_partition(&self) -> Option<u32> {
-        self.turns.peek().map(|turn| self.lanes[turn.index].partition)
+        self.turns.peek().map(|turn| self.scans[turn.index].partition)
     }
 
     /// Reads one more window, unless a match can be taken.
     pub(crate) async fn read_on(&mut self) -> Result<(), Refusal> {
         let Some(turn) = self.turns.peek().copied().filter(|_| !self.has_match()) else { return Ok(()) };
         OptionFuture::from(self.meter.settle()).await;
-        let (lane, room) = (&self.lanes[turn.index], HELD_BYTES_MAX.saturating_sub(self.held_bytes) / 2);
-        let read = self.search.window(lane.partition, lane.edge, lane.width, room).await;
+        let (scan, room) = (&self.scans[turn.index], HELD_BYTES_MAX.saturating_sub(self.held_bytes) / 2);
+        let read = self.search.window(scan.partition, scan.edge, scan.width, room).await;
         self.turns.pop();
         match read {
             Ok(window) => {
@@ -190,35 +198,35 @@ impl MergedReader {
     fn take_in(&mut self, Turn { rank, index }: Turn, window: Window) {
         self.meter.owe(window.read_bytes as u64);
         let (rank, direction) = (window.last_time.map_or(rank, |time| self.rank(time)), self.search.direction);
-        let lane = &mut self.lanes[index];
+        let scan = &mut self.scans[index];
         if window.is_damaged {
             self.troubles
-                .insert(index, Refusal::unavailable(format!("a part of partition {} is damaged", lane.partition)));
+                .insert(index, Refusal::unavailable(format!("a part of partition {} is damaged", scan.partition)));
         }
-        (lane.edge, lane.width, lane.end) = (window.edge, window.next_width, lane.end.min(window.readable_end));
-        lane.is_finished = window.is_last || (direction == Direction::Forward && lane.edge >= lane.end);
-        lane.held = window.matches;
+        (scan.edge, scan.width, scan.end) = (window.edge, window.next_width, scan.end.min(window.readable_end));
+        scan.is_finished = window.is_last || (direction == Direction::Forward && scan.edge >= scan.end);
+        scan.held = window.matches;
         self.queue(Turn { rank, index });
         let is_next = self.turns.peek().is_some_and(|turn| turn.index == index);
-        let lane = &mut self.lanes[index];
+        let scan = &mut self.scans[index];
         if self.held_bytes + window.match_bytes <= HELD_BYTES_MAX
-            || lane.held.is_empty()
+            || scan.held.is_empty()
             || (is_next && self.read_bytes > 0)
         {
             self.held_bytes += window.match_bytes;
         } else {
             // Its turn stays, so these messages are read again when they are next.
-            (lane.edge, lane.is_finished) = (lane.position(direction), false);
-            lane.held.clear();
+            (scan.edge, scan.is_finished) = (scan.position(direction), false);
+            scan.held.clear();
         }
     }
 
     /// Gives a partition its next turn. The rank counts only if the partition holds no match.
     fn queue(&mut self, Turn { rank, index }: Turn) {
-        let lane = &self.lanes[index];
-        match lane.held.front() {
+        let scan = &self.scans[index];
+        match scan.held.front() {
             Some(next) => self.turns.push(Turn { rank: self.rank(next.record.time), index }),
-            None if lane.is_finished => {}
+            None if scan.is_finished => {}
             None => self.turns.push(Turn { rank, index }),
         }
     }
@@ -259,20 +267,20 @@ impl MergedReader {
 
     /// Where this search began.
     pub(crate) fn start(&self) -> Position {
-        self.position_of(|lane| lane.start)
+        self.position_of(|scan| scan.start)
     }
 
     /// The position after the matches that were taken.
     pub(crate) fn position(&self) -> Position {
-        self.position_of(|lane| lane.position(self.search.direction))
+        self.position_of(|scan| scan.position(self.search.direction))
     }
 
-    fn position_of(&self, offset_of: impl Fn(&Lane) -> Offset) -> Position {
-        let first_partition = self.lanes.first().map_or(0, |lane| lane.partition);
+    fn position_of(&self, offset_of: impl Fn(&PartitionScan) -> Offset) -> Position {
+        let first_partition = self.scans.first().map_or(0, |scan| scan.partition);
         Position {
             created_at: self.stream().created_at,
             first_partition,
-            offsets: self.lanes.iter().map(offset_of).collect(),
+            offsets: self.scans.iter().map(offset_of).collect(),
         }
     }
 }

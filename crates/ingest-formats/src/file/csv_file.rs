@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use super::exported::ExportedMessage;
 use super::{FileError, FileMessage};
-use crate::bad_row::{BadRow, Place, Reach};
+use crate::bad_row::{BadRow, InputLocation, Reach};
 use crate::options::{Layout, Options};
 use crate::parser::{FORMAT_HEADER, Parser, Row};
 use crate::text_decoder::why_file_is_no_text;
@@ -157,9 +157,9 @@ impl<R: Read, N: FnMut(Notice)> Iterator for CsvFile<R, N> {
     }
 }
 
-fn line_of(place: Place) -> Option<u64> {
+fn line_of(place: InputLocation) -> Option<u64> {
     match place {
-        Place::Line(line) => Some(line),
-        Place::Byte(_) => None,
+        InputLocation::Line(line) => Some(line),
+        InputLocation::Byte(_) => None,
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Reply;
 use super::produce_effort::{Effort, until};
 use super::produce_targets::{Target, Terms};
-use super::sequences::{Place, Stored};
+use super::sequences::{Stored, TopicPartition};
 use crate::failure::{BadRecord, Failure};
 use crate::session::{Client, Closing};
 
@@ -61,17 +61,18 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();
-            let place = Place { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
+            let topic_partition =
+                TopicPartition { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
             let handing = async {
                 let target = match joined.next() {
                     Some(target) => target?,
-                    None => terms.target(client, place, &mut effort).await?,
+                    None => terms.target(client, topic_partition, &mut effort).await?,
                 };
-                hand_over(client, place, target, records.clone(), terms, &mut effort).await
+                hand_over(client, topic_partition, target, records.clone(), terms, &mut effort).await
             };
             let handed = handing.await.map_err(|failure| terms.refusal(failure));
             if handed.is_err() {
-                note_refused(client, place, records);
+                note_refused(client, topic_partition, records);
             }
             refused_count += usize::from(handed.is_err());
             let shortened =
@@ -108,7 +109,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
 
 async fn hand_over(
     client: &mut Client,
-    place: Place<'_>,
+    topic_partition: TopicPartition<'_>,
     Target { topic, publisher }: Target,
     records: Bytes,
     terms: &Terms,
@@ -124,7 +125,7 @@ async fn hand_over(
         log_start: publisher.log_start(),
     };
     for batch in batches {
-        let stamp = stamp_of(client, place, batch.get().encoded(), terms, &mut handed)?;
+        let stamp = stamp_of(client, topic_partition, batch.get().encoded(), terms, &mut handed)?;
         let publishing = pin!(async { Ok(publisher.publish(batch, stamp).await?) });
         handed.outcomes.push(until(effort.end, publishing).await?.outcome);
     }
@@ -133,7 +134,7 @@ async fn hand_over(
 
 fn stamp_of(
     client: &mut Client,
-    place: Place<'_>,
+    topic_partition: TopicPartition<'_>,
     batch: &EncodedBatch,
     terms: &Terms,
     handed: &mut Handed,
@@ -144,18 +145,18 @@ fn stamp_of(
     if batch.role() == BatchRole::Transactional && terms.is_second_generation() {
         return Ok(Some(first));
     }
-    let (stamp, stored) = client.sequences.stamp(place, first, batch.offset_count());
+    let (stamp, stored) = client.sequences.stamp(topic_partition, first, batch.offset_count());
     handed.stored = Some(stored);
     Ok(Some(stamp))
 }
 
 /// The next batch of the producer may be on its way already. It must not be stored before this one.
-fn note_refused(client: &mut Client, place: Place<'_>, mut records: Bytes) {
+fn note_refused(client: &mut Client, topic_partition: TopicPartition<'_>, mut records: Bytes) {
     let Ok(batch) = KafkaBatch::take_from(&mut records) else { return };
     let Some(KafkaProducer { id, epoch, base_sequence }) = batch.head().producer else { return };
     let numbers = (id.cast_unsigned(), i32::from(epoch).cast_unsigned(), base_sequence.cast_unsigned());
     if let Ok(first) = Stamp::from_wire(numbers, None, false) {
-        client.sequences.refused(place, first, batch.head().record_count);
+        client.sequences.refused(topic_partition, first, batch.head().record_count);
     }
 }
 

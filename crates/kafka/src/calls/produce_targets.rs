@@ -10,7 +10,7 @@ use liftbridge_transactions::{Grants, Producer};
 use liftbridge_types::{AckPolicy, StreamName};
 
 use super::produce_effort::{Effort, until};
-use super::sequences::Place;
+use super::sequences::TopicPartition;
 use super::transactions::{admit_name, producer_of};
 use crate::failure::Failure;
 use crate::session::Client;
@@ -64,19 +64,20 @@ impl Terms {
     pub(super) async fn target(
         &self,
         client: &mut Client,
-        place: Place<'_>,
+        topic_partition: TopicPartition<'_>,
         effort: &mut Effort,
     ) -> Result<Target, Failure> {
         if !(-1..=1).contains(&self.acks) {
             return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
         }
         let topic = match self.version >= IDS_VERSION {
-            true => client.topic_by_id(place.topic_id)?.name.clone(),
-            false => topic_name(place.topic)?,
+            true => client.topic_by_id(topic_partition.topic_id)?.name.clone(),
+            false => topic_name(topic_partition.topic)?,
         };
         check_not_reserved(topic.as_str())?;
         let ack_policy = if self.acks == -1 { AckPolicy::All } else { AckPolicy::Leader };
-        let request = AppendBatches { stream: topic.as_str().to_owned(), partition: place.partition, ack_policy };
+        let request =
+            AppendBatches { stream: topic.as_str().to_owned(), partition: topic_partition.partition, ack_policy };
         let admitted = client.pass.admit(request).map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
         if client.broker().is_servers_stream(topic.as_str()) {
             return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
@@ -103,8 +104,9 @@ impl Terms {
         };
         for topic in &request.topic_data {
             for partition in topic.partition_data.iter().take(JOINS_MAX - targets.len()) {
-                let place = Place { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
-                targets.push(self.target(client, place, effort).await);
+                let topic_partition =
+                    TopicPartition { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
+                targets.push(self.target(client, topic_partition, effort).await);
             }
         }
         let end = effort.end;

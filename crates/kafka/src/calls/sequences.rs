@@ -20,7 +20,7 @@ const REFUSED_MAX: usize = 16 * 1024;
 
 /// A partition as a request names it. It need not exist.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Place<'a> {
+pub(super) struct TopicPartition<'a> {
     pub(super) topic: &'a str,
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
@@ -50,22 +50,22 @@ impl Stored {
 
 impl Sequences {
     /// The stamp for the partition to judge, for a batch of `count` records that begins with `first`.
-    pub(super) fn stamp(&mut self, place: Place<'_>, first: Stamp, count: u32) -> (Stamp, Stored) {
+    pub(super) fn stamp(&mut self, topic_partition: TopicPartition<'_>, first: Stamp, count: u32) -> (Stamp, Stored) {
         if self.last.len() >= REMEMBERED_MIN + 2 * self.tidied_count {
             self.last.retain(|_, (_, stored)| !stored.is_confirmed());
             self.tidied_count = self.last.len();
         }
         let stored = Stored::default();
-        let key = self.last.hasher().hash_one(place);
+        let key = self.last.hasher().hash_one(topic_partition);
         let before = self.last.insert(key, (first.plus(count), stored.clone()));
         let must_follow = before.is_some_and(|(next, stored)| next == first && !stored.is_confirmed());
         (Stamp { after: first.after.filter(|_| must_follow), ..first }, stored)
     }
 
     /// Notes a batch that was refused before it reached its partition.
-    pub(super) fn refused(&mut self, place: Place<'_>, first: Stamp, count: u32) {
+    pub(super) fn refused(&mut self, topic_partition: TopicPartition<'_>, first: Stamp, count: u32) {
         if self.last.len() < REFUSED_MAX {
-            self.stamp(place, first, count);
+            self.stamp(topic_partition, first, count);
         }
     }
 }
@@ -81,7 +81,7 @@ mod tests {
         let mut sequences = Sequences::default();
         let mut send = |sequence| {
             let first = Stamp::new(Default::default(), Default::default(), Sequence::wrapping(sequence));
-            let (stamp, stored) = sequences.stamp(Place::default(), first, 10);
+            let (stamp, stored) = sequences.stamp(TopicPartition::default(), first, 10);
             (stamp.after.map(Sequence::get), stored)
         };
         assert_eq!(send(40).0, None, "the partition may have forgotten the producer");
@@ -94,9 +94,9 @@ mod tests {
 
     #[test]
     fn a_batch_must_follow_one_that_was_refused() {
-        let (mut sequences, place) = (Sequences::default(), Place::default());
+        let (mut sequences, topic_partition) = (Sequences::default(), TopicPartition::default());
         let first = Stamp::new(Default::default(), Default::default(), Sequence::ZERO);
-        sequences.refused(place, first, 2);
-        assert_eq!(sequences.stamp(place, first.plus(2), 1).0.after.map(Sequence::get), Some(1));
+        sequences.refused(topic_partition, first, 2);
+        assert_eq!(sequences.stamp(topic_partition, first.plus(2), 1).0.after.map(Sequence::get), Some(1));
     }
 }

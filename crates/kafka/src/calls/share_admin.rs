@@ -10,7 +10,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets as delete, describe_share_group_offsets as describe,
 };
-use liftbridge_queues::{Place, QueueError};
+use liftbridge_queues::{QueueError, StreamPartition};
 use liftbridge_types::{Offset, PartitionId};
 use tokio::task::consume_budget;
 use tokio::time::Instant;
@@ -95,7 +95,10 @@ pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _ver
         let mut partition = |alter::RequestPartition { partition_index, start_offset }| {
             let place = stream.clone().and_then(|stream| {
                 let partition = PartitionId::from_wire(partition_index).filter(|id| stream.partition(*id).is_some());
-                Ok(Place { stream: stream.id, partition: partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)? })
+                Ok(StreamPartition {
+                    stream: stream.id,
+                    partition: partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?,
+                })
             });
             offsets.extend(place.iter().map(|place| (*place, Offset::new(start_offset.try_into().unwrap_or(0)))));
             let (error_code, error_message) = Failure::fields(&place);

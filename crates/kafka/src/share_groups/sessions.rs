@@ -7,7 +7,7 @@ use std::sync::Arc;
 use liftbridge_broker::QueueMember;
 use liftbridge_gate::Slot;
 use liftbridge_pool::Claim;
-use liftbridge_queues::Place;
+use liftbridge_queues::StreamPartition;
 
 /// Another user's session of the same name is another one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub(crate) struct ShareSession {
     pub(crate) connection: u64,
     /// The epoch of the next request.
     pub(crate) epoch: i32,
-    pub(crate) places: BTreeSet<Place>,
+    pub(crate) places: BTreeSet<StreamPartition>,
     pub(crate) memory: Claim,
     pub(crate) _slot: Option<Slot>,
 }

@@ -13,8 +13,8 @@ use crate::command::Command;
 use crate::controller::{Duty, next_feature_level};
 use crate::node_id::RaftId;
 use crate::proposal::Unavailable;
+use crate::raft_status::{ControllerAddress, Part, RaftProgress, RaftStatus};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
-use crate::standing::{ControllerAddress, Part, RaftProgress, Standing};
 
 /// The most servers that may wait to join.
 const JOINS_WAITING_MAX: usize = 64;
@@ -94,7 +94,7 @@ impl RaftNode {
         {
             self.predecessor = Some(broker);
         }
-        self.tell_standing();
+        self.publish_raft_status();
     }
 
     /// Proposes the controller's duties, unless earlier ones are still under way.
@@ -147,7 +147,7 @@ impl RaftNode {
         Some(ControllerAddress { broker, peer_address: node.and_then(|node| node.peer_address.clone()) })
     }
 
-    pub(super) fn tell_standing(&mut self) {
+    pub(super) fn publish_raft_status(&mut self) {
         let (term, log) = (self.raw.raft.term, &self.raw.raft.raft_log);
         *self.state.progress.lock() = RaftProgress { term, last_index: log.last_index(), committed: log.committed };
         let membership = self.raw.store().membership();
@@ -158,10 +158,10 @@ impl RaftNode {
             (false, true) => Part::Member,
             (false, false) => Part::Removed,
         };
-        let standing = Standing { part, controller: self.controller_address(), alone: !self.needs_ticks() };
-        if self.standing.as_ref() != Some(&standing) {
-            (self.ports.stand)(&standing);
-            self.standing = Some(standing);
+        let raft_status = RaftStatus { part, controller: self.controller_address(), alone: !self.needs_ticks() };
+        if self.raft_status.as_ref() != Some(&raft_status) {
+            (self.ports.stand)(&raft_status);
+            self.raft_status = Some(raft_status);
         }
     }
 

@@ -29,9 +29,9 @@ use crate::encryption_at_rest::EncryptionAtRest;
 use crate::member_file::note_joined;
 use crate::node_id::RaftId;
 use crate::proposal::{ProposalOutcome, ProposalReply};
+use crate::raft_status::Part;
 use crate::raft_storage::RaftStorage;
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
-use crate::standing::Part;
 use crate::test_commands::{broker, directory, life, start};
 
 /// How far time moves in one step.
@@ -304,7 +304,7 @@ impl World {
         let server = |server: &Server| {
             let node = server.node.as_ref().map(|node| {
                 let raft = &node.raw.raft;
-                format!("{:?} in term {}, applied {}, {:?}", raft.state, raft.term, node.applied, node.standing)
+                format!("{:?} in term {}, applied {}, {:?}", raft.state, raft.term, node.applied, node.raft_status)
             });
             let state = server.state.read();
             let brokers: Vec<_> = state.brokers.iter().map(|(id, broker)| (id.as_str(), broker.fenced)).collect();
@@ -479,8 +479,8 @@ impl World {
         assert!(expected.digest.is_some());
         for server in self.servers.values().filter(|server| server.node.is_some()) {
             let node = server.node.as_ref().unwrap();
-            let standing = node.standing.clone().unwrap();
-            if standing.part != Part::Removed && node.applied == self.node(controller).unwrap().applied {
+            let raft_status = node.raft_status.clone().unwrap();
+            if raft_status.part != Part::Removed && node.applied == self.node(controller).unwrap().applied {
                 assert_eq!(*server.state.read(), expected, "server {}", server.number);
             }
         }

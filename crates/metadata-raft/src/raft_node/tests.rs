@@ -9,8 +9,8 @@ use crate::admission::JoinRefusal;
 use crate::call_reply::JoinAnswer;
 use crate::command::{Command, RemoveBroker, ReplicaCount};
 use crate::digest::DigestHistory;
+use crate::raft_status::Part;
 use crate::raft_storage::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
-use crate::standing::Part;
 use crate::test_commands::*;
 
 fn seconds(count: u64) -> Duration {
@@ -108,7 +108,7 @@ fn a_controller_without_a_majority_promises_nothing_and_agrees_on_nothing() {
     assert_eq!(node.on_heartbeat(&beat), crate::HeartbeatAnswer::NotController);
     world.run_for(seconds(3));
     assert_ne!(world.controller(), Some(first));
-    assert_ne!(world.node(first).unwrap().standing.as_ref().unwrap().part, Part::Controller);
+    assert_ne!(world.node(first).unwrap().raft_status.as_ref().unwrap().part, Part::Controller);
     world.cut.clear();
     world.run_until("it is back", |world| world.is_settled(3));
     world.check_settled();

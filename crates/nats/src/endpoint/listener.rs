@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_gate::{Arrival, Protocol, Transport, Visitor};
-use liftbridge_pool::{Entrance, Place, Pool};
+use liftbridge_pool::{ConnectionPermit, Entrance, Pool};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
@@ -51,7 +51,7 @@ pub(crate) struct Reception {
 struct Newcomer {
     id: u64,
     address: SocketAddr,
-    place: Place,
+    place: ConnectionPermit,
 }
 
 /// Counts an open connection until it is dropped.
@@ -130,7 +130,7 @@ impl Reception {
         }
     }
 
-    fn visit(&self, place: Place, transport: Transport<'_>) -> Visitor {
+    fn visit(&self, place: ConnectionPermit, transport: Transport<'_>) -> Visitor {
         self.session.gate.visit_at(Some(place), Arrival { protocol: Protocol::Nats, transport })
     }
 

@@ -216,7 +216,7 @@ impl Replica {
         }
         self.open.on_room();
         if let Some(mut following) = self.following() {
-            following.report(FollowerEvent::Room);
+            following.report(FollowerEvent::DiskHasRoom);
         }
     }
 

@@ -24,9 +24,9 @@ async fn a_follower_that_is_cut_off_is_what_its_leader_waits_for_and_the_lag_gro
     replicas.advance(Duration::from_secs(3)).await;
     let told = leader.explain().await.expect("it leads");
     assert_eq!((told.high_watermark, told.log_end), (Offset::ZERO, Offset::new(1)));
-    let [Wait::Follower { standing, .. }] = &told.waits[..] else { panic!("{:?}", told.waits) };
-    assert_eq!((standing.id.clone(), standing.durable_end, standing.is_linked), (broker(1), Some(Offset::ZERO), false));
-    assert!(standing.behind_for >= Duration::from_secs(3), "{standing:?}");
+    let [Wait::Follower { status, .. }] = &told.waits[..] else { panic!("{:?}", told.waits) };
+    assert_eq!((status.id.clone(), status.durable_end, status.is_linked), (broker(1), Some(Offset::ZERO), false));
+    assert!(status.behind_for >= Duration::from_secs(3), "{status:?}");
     assert!(leader.replication_lag() >= Duration::from_secs(3));
 
     replicas.cut_off(1, false).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_broker::calls::AskReport;
 use liftbridge_broker::{
-    CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupPlace, KafkaGroupSize, KeptGroup, LogIndex,
+    CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex,
     MemberView, PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse,
     TrafficRates,
 };
@@ -212,7 +212,7 @@ fn wire_group(KeptGroup { state, members, places }: KeptGroup) -> v1::KeptGroup 
         members: members.into_iter().map(member).collect(),
         places: places
             .into_iter()
-            .map(|GroupPlace { stream, partition }| v1::GroupPlace { stream, partition })
+            .map(|GroupPartition { stream, partition }| v1::GroupPlace { stream, partition })
             .collect(),
     }
 }
@@ -228,7 +228,7 @@ fn group(v1::KeptGroup { state, members, places }: v1::KeptGroup) -> KeptGroup {
         members: members.into_iter().map(member).collect(),
         places: places
             .into_iter()
-            .map(|v1::GroupPlace { stream, partition }| GroupPlace { stream, partition })
+            .map(|v1::GroupPlace { stream, partition }| GroupPartition { stream, partition })
             .collect(),
     }
 }

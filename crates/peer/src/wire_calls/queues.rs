@@ -9,7 +9,8 @@ use liftbridge_broker::{Batch, Classified as _};
 use liftbridge_proto::v1::{self, QueueAnswer, QueueStoreAction};
 use liftbridge_queues::{
     AskProgress, ChangePartition, Changed, Handout, HandoutOutcome, Head, LedProgress, Original, Page, PartitionChange,
-    Place, Progress, QueueError, SettleTickets, Settlement, State, StoreAction, StoreAnswer, StoreCall, Take, Verdict,
+    Progress, QueueError, SettleTickets, Settlement, State, StoreAction, StoreAnswer, StoreCall, StreamPartition, Take,
+    Verdict,
 };
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId, Timestamp};
 
@@ -156,9 +157,9 @@ fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-fn place(stream: u64, partition: u32) -> Result<Place, Malformed> {
+fn place(stream: u64, partition: u32) -> Result<StreamPartition, Malformed> {
     let partition = PartitionId::new(partition).ok_or(Malformed { field: "partition" })?;
-    Ok(Place { stream: StreamId::new(stream), partition })
+    Ok(StreamPartition { stream: StreamId::new(stream), partition })
 }
 
 fn head(bytes: &[u8]) -> Result<Head, Malformed> {

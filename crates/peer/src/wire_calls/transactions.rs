@@ -3,7 +3,7 @@
 use liftbridge_broker::calls::{Prepare, WriteMarkers};
 use liftbridge_proto::v1;
 use liftbridge_transactions::{
-    Change, ChangeName, EndTransaction, JoinTransaction, ListNames, Name, NamePattern, OpenName, Standing,
+    AskOutcome, Change, ChangeName, EndTransaction, JoinTransaction, ListNames, Name, NamePattern, OpenName,
     TransactionError,
 };
 use liftbridge_types::{BrokerId, PartitionId, ProducerId, Sequence};
@@ -85,7 +85,7 @@ impl WireCall for EndTransaction {
     }
 }
 
-impl WireCall for Standing {
+impl WireCall for AskOutcome {
     wire! { TransactionStandingRequest -> TransactionStandingAnswer;
         |Self { producer, participant }| v1::TransactionStandingRequest {
             producer: Some(wire_producer(producer)),
@@ -273,7 +273,7 @@ mod tests {
                 let ended = |cause| Ended { outcome, cause, next: producer, is_complete: !is_set };
                 check(end, or_refused(AbortCause::ALL.map(ended)));
             }
-            check(Standing { producer, participant }, or_refused([None, Some(marker)]));
+            check(AskOutcome { producer, participant }, or_refused([None, Some(marker)]));
             let (id, older_than, after) = (present.map(|it| it.id), is_set.then_some(0), "a".to_owned());
             let list = ListNames {
                 partition,

@@ -8,13 +8,13 @@ use liftbridge_types::Offset;
 
 use super::members::Draining;
 use super::{Dispatcher, MemberId, OPEN_BYTES, millis};
-use crate::state::{Open, Phase, Place};
+use crate::state::{Open, Phase, StreamPartition};
 
 /// Offsets that a member can get. It is valid until the next change of the dispatcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offer {
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// The offsets. Not each of them has a message.
     pub offsets: Range<Offset>,
     /// Whether they were never given.
@@ -39,7 +39,7 @@ pub struct Given {
 impl Dispatcher {
     /// What a member gets next: a suspect, a due retry, or new messages. Those of the partitions `at_hand` come first,
     /// and otherwise the partitions take turns.
-    pub fn offer(&mut self, member: MemberId, at_hand: &[Place]) -> Option<Offer> {
+    pub fn offer(&mut self, member: MemberId, at_hand: &[StreamPartition]) -> Option<Offer> {
         let lock = millis(self.settings.lock);
         // A member that did not get empty in time takes messages again, for as long.
         let is_over = |it: Draining| self.now >= it.until + if it.member == member { lock } else { 0 };
@@ -49,7 +49,7 @@ impl Dispatcher {
         self.offer_for(member, at_hand)
     }
 
-    pub(super) fn offer_for(&self, member: MemberId, at_hand: &[Place]) -> Option<Offer> {
+    pub(super) fn offer_for(&self, member: MemberId, at_hand: &[StreamPartition]) -> Option<Offer> {
         let held = self.open.held_by(member).next().map(|(_, open)| open);
         if held.is_some_and(Open::is_suspect) {
             return None;
@@ -72,7 +72,7 @@ impl Dispatcher {
         Some(Offer { place, offsets: open.offsets.clone(), is_new: false, count_max })
     }
 
-    fn new_for(&self, member: MemberId, at_hand: &[Place]) -> Option<Offer> {
+    fn new_for(&self, member: MemberId, at_hand: &[StreamPartition]) -> Option<Offer> {
         let member = self.members.all.get(&member)?;
         let later = self.behind.range((self.last_served.map_or(Unbounded, Excluded), Unbounded));
         let mut in_turn = at_hand.iter().chain(later).chain(&self.behind);
@@ -83,13 +83,13 @@ impl Dispatcher {
         })
     }
 
-    pub(super) fn has_new(&self, place: Place) -> bool {
+    pub(super) fn has_new(&self, place: StreamPartition) -> bool {
         self.behind.contains(&place) && !self.postponed.contains_key(&place) && self.room_in(place) > 0
     }
 
     /// How many more messages a partition may open. Those whose end is not stored would all come again after a crash,
     /// so they count too.
-    pub(super) fn room_in(&self, place: Place) -> u64 {
+    pub(super) fn room_in(&self, place: StreamPartition) -> u64 {
         let open_count = self.open.count_in(place) + self.partitions.get(&place).map_or(0, |it| it.unsaved_count);
         u64::from(self.settings.open_max).saturating_sub(open_count).min(self.room / OPEN_BYTES)
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use liftbridge_coordinator::Millis;
 
 use super::Dispatcher;
-use crate::state::{Head, Place};
+use crate::state::{Head, StreamPartition};
 use crate::ticket::Verdict;
 
 /// Tells the members of one queue on one server apart.
@@ -17,7 +17,7 @@ pub enum Interest {
     /// Those of the streams that the queue had at this version. The member's rights were checked for these.
     StreamsAt(u64),
     /// These.
-    Partitions(BTreeSet<Place>),
+    Partitions(BTreeSet<StreamPartition>),
 }
 
 /// What becomes of the messages of a member that leaves.

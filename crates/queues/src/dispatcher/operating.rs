@@ -7,7 +7,7 @@ use liftbridge_types::Offset;
 
 use super::{Dispatcher, OPEN_BYTES, Receipt};
 use crate::error::QueueError;
-use crate::state::{Death, Open, Phase, Place, Progress, Reason};
+use crate::state::{Death, Open, Phase, Progress, Reason, StreamPartition};
 
 const MEMORY_IS_FULL: &str = "the memory for queues is full, so no new message is given: see `limits.queues.bytes`";
 
@@ -15,7 +15,7 @@ const MEMORY_IS_FULL: &str = "the memory for queues is full, so no new message i
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaving {
     /// The partition.
-    pub place: Place,
+    pub place: StreamPartition,
     /// The messages.
     pub offsets: Range<Offset>,
     /// How often they were given.
@@ -37,7 +37,7 @@ pub enum Fate {
 
 impl Dispatcher {
     /// The leaving messages from this offset of this partition on, in order. `None` = all.
-    pub fn leaving(&self, from: Option<(Place, Offset)>) -> impl Iterator<Item = Leaving> {
+    pub fn leaving(&self, from: Option<(StreamPartition, Offset)>) -> impl Iterator<Item = Leaving> {
         self.open.leaving_after(from).filter_map(move |((place, _), open)| {
             let Phase::Leaving { death, write } = &open.phase else { return None };
             let start = from.filter(|(of, _)| *of == place).map_or(Offset::ZERO, |(_, start)| start);
@@ -61,7 +61,7 @@ impl Dispatcher {
     }
 
     /// Counts a message that a report of this partition has named, and that has failed for good.
-    pub fn count_death(&mut self, place: Place, reason: Reason) {
+    pub fn count_death(&mut self, place: StreamPartition, reason: Reason) {
         if let Some(totals) = self.partitions.get_mut(&place).map(|partition| &mut partition.head.totals) {
             *if self.settings.dead_letter.is_some() {
                 &mut totals.dead[reason as usize]
@@ -75,7 +75,7 @@ impl Dispatcher {
     ///
     /// # Errors
     /// When the queue has members here, or the partition is not loaded.
-    pub fn seek(&mut self, place: Place, offset: Offset) -> Result<Option<Receipt>, QueueError> {
+    pub fn seek(&mut self, place: StreamPartition, offset: Offset) -> Result<Option<Receipt>, QueueError> {
         self.head(place).ok_or_else(not_loaded)?;
         if !self.members.is_empty() {
             return Err(QueueError::HasMembers);
@@ -99,7 +99,7 @@ impl Dispatcher {
     ///
     /// # Errors
     /// When the partition has no room for open messages, or is not loaded.
-    pub fn reopen(&mut self, place: Place, offsets: &[Offset]) -> Result<Option<Receipt>, QueueError> {
+    pub fn reopen(&mut self, place: StreamPartition, offsets: &[Offset]) -> Result<Option<Receipt>, QueueError> {
         let reach = self.head(place).ok_or_else(not_loaded)?.reach;
         if let Some(limit) = self.limit_in(place).filter(|_| !offsets.is_empty()) {
             return Err(QueueError::Full(limit));
@@ -117,13 +117,13 @@ impl Dispatcher {
     }
 
     /// Notes why a partition cannot be read.
-    pub fn note_trouble(&mut self, place: Place, trouble: Option<String>) {
+    pub fn note_trouble(&mut self, place: StreamPartition, trouble: Option<String>) {
         self.partitions.entry(place).and_modify(|partition| partition.trouble = trouble);
     }
 
     /// The progress in each partition.
     pub fn progress(&self) -> Vec<Progress> {
-        let of_partition = |(&place, partition): (&Place, &super::Partition)| {
+        let of_partition = |(&place, partition): (&StreamPartition, &super::Partition)| {
             let limit = || self.limit_in(place).filter(|_| self.behind.contains(&place));
             let mut progress =
                 Progress { trouble: partition.trouble.clone().or_else(limit), ..Progress::of(partition.head) };
@@ -134,7 +134,7 @@ impl Dispatcher {
     }
 
     /// The limit that keeps a partition from opening messages.
-    fn limit_in(&self, place: Place) -> Option<String> {
+    fn limit_in(&self, place: StreamPartition) -> Option<String> {
         let open_max = self.settings.open_max;
         match self.room_in(place) {
             0 if self.room < OPEN_BYTES => Some(MEMORY_IS_FULL.to_owned()),

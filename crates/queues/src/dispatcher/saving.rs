@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Dispatcher;
-use crate::state::{Head, Open, Page, Place, State};
+use crate::state::{Head, Open, Page, State, StreamPartition};
 
 /// Stands for the changes of a partition up to one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    place: Place,
+    place: StreamPartition,
     term: u64,
     write: u64,
 }
@@ -18,8 +18,8 @@ pub(super) struct Writes {
     /// The number of the newest write that has begun.
     count: u64,
     /// The partitions for the next write.
-    wanted: BTreeSet<Place>,
-    under_way: BTreeMap<Place, Written>,
+    wanted: BTreeSet<StreamPartition>,
+    under_way: BTreeMap<StreamPartition, Written>,
 }
 
 /// What the write under way has of a partition.
@@ -34,7 +34,7 @@ impl Writes {
         self.wanted.is_empty() && self.under_way.is_empty()
     }
 
-    pub(super) fn forget(&mut self, place: Place) {
+    pub(super) fn forget(&mut self, place: StreamPartition) {
         self.wanted.remove(&place);
         self.under_way.remove(&place);
     }
@@ -42,13 +42,13 @@ impl Writes {
 
 impl Dispatcher {
     /// Puts a partition into the next write, and returns the number of that write.
-    pub(super) fn save(&mut self, place: Place) -> u64 {
+    pub(super) fn save(&mut self, place: StreamPartition) -> u64 {
         self.writes.wanted.insert(place);
         self.writes.count + 1
     }
 
     /// These messages, which were taken out of the open ranges, are done. Returns the head for counting them.
-    pub(super) fn finish(&mut self, place: Place, open: &Open) -> &mut Head {
+    pub(super) fn finish(&mut self, place: StreamPartition, open: &Open) -> &mut Head {
         self.save(place);
         let partition = self.touch(place, &open.offsets);
         partition.unsaved_count += open.count();
@@ -56,7 +56,7 @@ impl Dispatcher {
     }
 
     /// The receipt for all changes of a partition so far. `None` if they are committed.
-    pub fn receipt(&self, place: Place) -> Option<Receipt> {
+    pub fn receipt(&self, place: StreamPartition) -> Option<Receipt> {
         let write = match self.writes.wanted.contains(&place) {
             true => self.writes.count + 1,
             false => self.writes.under_way.get(&place).map(|_| self.writes.count)?,
@@ -97,7 +97,7 @@ impl Dispatcher {
 
     /// Ends the write under way. `stored` has the partitions that the store has taken. It has given the other ones to
     /// another leader. `None` = the outcome is not known, so the next write has these changes again.
-    pub fn end_write(&mut self, stored: Option<&BTreeSet<Place>>) {
+    pub fn end_write(&mut self, stored: Option<&BTreeSet<StreamPartition>>) {
         for (place, Written { pages, done_count }) in std::mem::take(&mut self.writes.under_way) {
             let Some(partition) = self.partitions.get_mut(&place) else { continue };
             match stored.map(|stored| stored.contains(&place)) {

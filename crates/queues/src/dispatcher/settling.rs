@@ -8,7 +8,7 @@ use std::time::Duration;
 use liftbridge_types::{Offset, QueueSettings};
 
 use super::{Dispatcher, MemberId, Receipt, millis};
-use crate::state::{Death, Open, Phase, Place, Reason};
+use crate::state::{Death, Open, Phase, Reason, StreamPartition};
 use crate::ticket::{Settlement, Verdict};
 
 /// How much of an error is kept when the memory for queues is full.
@@ -68,7 +68,7 @@ impl Dispatcher {
     pub fn settle_held(
         &mut self,
         member: MemberId,
-        place: Place,
+        place: StreamPartition,
         verdicts: &[(Range<Offset>, Verdict)],
     ) -> Result<Option<Receipt>, NotHeld> {
         let reach = self.head(place).ok_or(NotHeld::Over)?.reach;
@@ -89,7 +89,7 @@ impl Dispatcher {
     }
 
     /// `open` was taken out of the open ranges.
-    pub(super) fn apply(&mut self, place: Place, mut open: Open, verdict: &Verdict) {
+    pub(super) fn apply(&mut self, place: StreamPartition, mut open: Open, verdict: &Verdict) {
         match verdict {
             Verdict::Ack => self.finish(place, &open).totals.acked += open.count(),
             Verdict::Retry { error, delay } => self.fail(place, Open { serial: 0, silences: 0, ..open }, error, *delay),
@@ -109,7 +109,7 @@ impl Dispatcher {
     }
 
     /// A try has ended without an answer. The ticket stays valid, because the member may only be slow.
-    pub(super) fn on_silence(&mut self, place: Place, mut open: Open, error: &str) {
+    pub(super) fn on_silence(&mut self, place: StreamPartition, mut open: Open, error: &str) {
         open.silences = open.silences.saturating_add(1);
         // With few tries, the neighbours of a message that kills its reader would otherwise die with it.
         if open.tries.saturating_add(1) >= self.settings.tries {
@@ -118,7 +118,7 @@ impl Dispatcher {
         self.fail(place, open, error, None);
     }
 
-    fn fail(&mut self, place: Place, open: Open, error: &str, delay: Option<Duration>) {
+    fn fail(&mut self, place: StreamPartition, open: Open, error: &str, delay: Option<Duration>) {
         if open.tries >= self.settings.tries && !self.settings.reports {
             return self.kill(place, open, Reason::Tries, error);
         }
@@ -132,7 +132,7 @@ impl Dispatcher {
         self.save(place);
     }
 
-    fn kill(&mut self, place: Place, open: Open, reason: Reason, error: &str) {
+    fn kill(&mut self, place: StreamPartition, open: Open, reason: Reason, error: &str) {
         if self.settings.dead_letter.is_none() {
             self.finish(place, &open).totals.dropped += open.count();
             return;

@@ -13,8 +13,8 @@ use crate::error::QueueError;
 use crate::state::{Reason, StateId};
 use crate::ticket::{Settlement, Verdict};
 
-fn place(partition: u32) -> Place {
-    Place { stream: StreamId::new(1), partition: PartitionId::new(partition).unwrap() }
+fn place(partition: u32) -> StreamPartition {
+    StreamPartition { stream: StreamId::new(1), partition: PartitionId::new(partition).unwrap() }
 }
 
 fn span(range: Range<u64>) -> Range<Offset> {

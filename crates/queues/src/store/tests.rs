@@ -7,7 +7,7 @@ use super::*;
 use crate::state::{Death, Open, Reason, Totals};
 
 fn claim(queue: u64, epoch: u64) -> Head {
-    let place = Place { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
+    let place = StreamPartition { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
     Head::new(StateId { queue, generation: 2, place }, LeaderEpoch::new(epoch), Offset::ZERO)
 }
 

@@ -345,7 +345,7 @@ fn a_follower_without_room_says_so_once_and_takes_nothing_until_it_has_some() {
     assert_eq!(follower.append(Some(30), 7, 6), [], "what was on its way behind it");
     assert_eq!(follower.append(Some(10), 6, 6), [], "the same again");
     assert_eq!(follower.hear(Body::Begin), [full(Some(10), 6, 6)]);
-    assert_eq!(follower.step(FollowerEvent::Room), [position(Some(10), 6)]);
+    assert_eq!(follower.step(FollowerEvent::DiskHasRoom), [position(Some(10), 6)]);
     assert_eq!(follower.append(Some(10), 6, 6), [FollowerEffect::Append]);
 }
 

@@ -20,7 +20,7 @@ pub struct Explanation {
     /// The end of the leader's records on its own stable storage.
     pub durable_end: Offset,
     /// The followers, in the order of the assignment.
-    pub followers: Vec<FollowerStanding>,
+    pub followers: Vec<FollowerStatus>,
     /// The replica that could take over the lead, see [`Leader::successor`].
     pub successor: Option<BrokerId>,
     /// The replicas in the in-sync sets that the leader proposed and the controller has not answered.
@@ -31,7 +31,7 @@ pub struct Explanation {
 
 /// The state of a follower, as its leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerStanding {
+pub struct FollowerStatus {
     /// The follower's id.
     pub id: BrokerId,
     /// The end of the follower's records on stable storage. `None` while the leader does not know it in this
@@ -84,7 +84,7 @@ pub enum Wait {
     /// A follower lacks records, and it is an in-sync replica or proposed as one.
     Follower {
         /// The state of the follower.
-        standing: FollowerStanding,
+        status: FollowerStatus,
         /// The end of the leader's log.
         log_end: Offset,
         /// Whether the follower is only proposed as an in-sync replica.
@@ -96,7 +96,7 @@ impl Leader {
     /// The state of the partition at `elapsed`, in the driver's time.
     pub fn explain(&self, elapsed: Duration) -> Explanation {
         let now = self.elapsed.max(elapsed);
-        let followers = self.replicas.followers().iter().map(|follower| self.standing(follower, now));
+        let followers = self.replicas.followers().iter().map(|follower| self.status(follower, now));
         Explanation {
             high_watermark: self.high_watermark(),
             log_end: self.log_end(),
@@ -117,9 +117,9 @@ impl Leader {
         in_sync.filter_map(|follower| follower.behind_since(log_end)).min()
     }
 
-    fn standing(&self, follower: &FollowerProgress, now: Duration) -> FollowerStanding {
+    fn status(&self, follower: &FollowerProgress, now: Duration) -> FollowerStatus {
         let behind_since = follower.behind_since(self.log_end());
-        FollowerStanding {
+        FollowerStatus {
             id: follower.id.clone(),
             durable_end: follower.durable_end(),
             behind_for: behind_since.map_or(Duration::ZERO, |since| now.saturating_sub(since)),
@@ -159,8 +159,8 @@ impl Leader {
         let counts = is_agreed || self.replicas.is_proposed(&follower.id);
         let log_end = self.log_end();
         let lacks_something = follower.durable_end().is_none_or(|end| end < log_end);
-        let standing = self.standing(follower, now);
-        (counts && lacks_something).then_some(Wait::Follower { standing, log_end, only_proposed: !is_agreed })
+        let status = self.status(follower, now);
+        (counts && lacks_something).then_some(Wait::Follower { status, log_end, only_proposed: !is_agreed })
     }
 }
 
@@ -203,20 +203,20 @@ impl fmt::Display for Wait {
                     "the leader's own disk has everything before {durable_end} of {log_end}, the rest is to be synced"
                 )
             }
-            Self::Follower { standing, log_end, only_proposed } => {
+            Self::Follower { status, log_end, only_proposed } => {
                 let part = if *only_proposed { " (about to be in sync)" } else { "" };
-                write!(f, "`{}`{part} ", standing.id)?;
-                match standing.durable_end {
+                write!(f, "`{}`{part} ", status.id)?;
+                match status.durable_end {
                     Some(end) => write!(f, "has everything before {end} of {log_end}")?,
                     None => write!(f, "has not said what it has")?,
                 }
-                standing.fault().map_or(Ok(()), |fault| write!(f, ": {fault}"))
+                status.fault().map_or(Ok(()), |fault| write!(f, ": {fault}"))
             }
         }
     }
 }
 
-impl FollowerStanding {
+impl FollowerStatus {
     /// What keeps the follower from receiving more records, if the leader knows it.
     fn fault(&self) -> Option<&'static str> {
         match (self.is_linked, self.is_damaged, self.is_full) {
@@ -352,8 +352,8 @@ mod tests {
         assert_eq!(leader.behind_since(), None);
         append(&mut leader, true);
         assert_eq!(leader.behind_since(), Some(seconds(10)));
-        let standing = &leader.explain(seconds(13)).followers[0];
-        assert_eq!((standing.silent_for, standing.behind_for), (Some(seconds(3)), seconds(3)));
+        let status = &leader.explain(seconds(13)).followers[0];
+        assert_eq!((status.silent_for, status.behind_for), (Some(seconds(3)), seconds(3)));
         hear(&mut leader, "b", 1);
         assert_eq!(leader.explain(seconds(13)).followers[0].behind_for, Duration::ZERO);
     }

@@ -201,7 +201,7 @@ impl Node {
     pub(crate) fn look_for_room(&mut self, around: &mut Around<'_>) {
         if self.is_full && self.has_room && self.is_up() {
             self.is_full = false;
-            self.step_following(FollowerEvent::Room, None, around);
+            self.step_following(FollowerEvent::DiskHasRoom, None, around);
         }
     }
 

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::JsonSchema;
-use super::place::Place;
 use super::size::copy_bytes;
 use super::types::Types;
+use super::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::misfit::Misfit;
 use crate::numbers::{Whole, not_a_number};
@@ -13,7 +13,7 @@ use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
 
 impl JsonSchema {
     pub(crate) fn has_property(&self, name: &str, budget: &Budget) -> bool {
-        !Place::of([self.documents.root()], budget).property(name).nodes.is_empty()
+        !ValueSchemas::of([self.documents.root()], budget).property(name).nodes.is_empty()
     }
 
     pub(crate) fn encode(
@@ -25,7 +25,7 @@ impl JsonSchema {
     ) -> Result<(), Misfit> {
         let start = json.len();
         match rules.is_csv || rules.drops_extra {
-            true => Place::of([self.documents.root()], budget).write(row, rules, json)?,
+            true => ValueSchemas::of([self.documents.root()], budget).write(row, rules, json)?,
             false => row.write(json),
         }
         budget.check()?;
@@ -33,7 +33,7 @@ impl JsonSchema {
     }
 }
 
-impl Place<'_> {
+impl ValueSchemas<'_> {
     fn write(&self, cell: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
         match cell {
             Cell::Object(members) => self.write_object(members, rules, json)?,

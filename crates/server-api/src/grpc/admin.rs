@@ -1,7 +1,7 @@
 //! Service `liftbridge.v1.Admin`, the calls for administrators. Each call is checked and then passed to the broker.
 
 use liftbridge_auth::{Action, Resource};
-use liftbridge_broker::{ElectLeader, GroupPlace, PreferLeader, RemoveMember};
+use liftbridge_broker::{ElectLeader, GroupPartition, PreferLeader, RemoveMember};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::admin_server::Admin;
@@ -156,9 +156,9 @@ impl ApiService {
         let mut listed = v1::ListGroupPositionsResponse::default();
         if let Some(group) = group {
             let admitted = ask(&caller, Need::on(Action::DescribeConsumerGroups, &group))?;
-            let places = self.broker.cursors().places_of_group(&admitted, partition, &group, PLACES_MAX).await;
+            let places = self.broker.cursors().partitions_of_group(&admitted, partition, &group, PLACES_MAX).await;
             let places = places.map_err(|error| status::cursor(&error))?.into_iter();
-            let place = |GroupPlace { stream, partition }| v1::GroupPlace { stream, partition };
+            let place = |GroupPartition { stream, partition }| v1::GroupPlace { stream, partition };
             listed.places = places.map(place).collect();
         } else {
             let sees = |id: &str| may_describe(&caller, id);

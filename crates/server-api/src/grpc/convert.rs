@@ -22,7 +22,7 @@ use liftbridge_types::{
 };
 use thiserror::Error;
 
-pub(crate) use access::{access_standing, applied_limit};
+pub(crate) use access::{access_status, applied_limit};
 pub use activity::activity_event;
 pub(crate) use admin::{
     cluster_status, explained_partition, keys_change, keys_report, milliseconds, move_replicas, replica_move,

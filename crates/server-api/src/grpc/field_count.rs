@@ -24,8 +24,8 @@ fn field_with_lists(path: &str) -> Option<u64> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fields {
     /// How each message begins. The library decodes all messages of a call, even if the call takes only one.
-    start: Place,
-    place: Place,
+    start: ScanState,
+    place: ScanState,
     /// How many bytes of the present message's prefix have arrived.
     prefix_bytes: usize,
     left_in_message: u32,
@@ -33,7 +33,7 @@ pub(super) struct Fields {
 
 /// The place in one message.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
+struct ScanState {
     /// The field whose own fields count, too.
     list: Option<u64>,
     /// How many bytes are left of the present element of that field.
@@ -62,7 +62,7 @@ impl Fields {
     /// The start of this request. The decoder of FlatBuffers has its own limit, so nothing counts in such a request.
     pub(super) fn of<B>(request: &Request<B>) -> Self {
         let to_skip = if flatbuffers::is_asked_for(request.headers()) { u64::MAX } else { 0 };
-        let start = Place { list: field_with_lists(request.uri().path()), to_skip, ..Place::default() };
+        let start = ScanState { list: field_with_lists(request.uri().path()), to_skip, ..ScanState::default() };
         Self { start, place: start, prefix_bytes: 0, left_in_message: 0 }
     }
 
@@ -88,7 +88,7 @@ impl Fields {
     }
 }
 
-impl Place {
+impl ScanState {
     fn count(&mut self, mut data: &[u8]) -> usize {
         let mut count = 0;
         while !matches!(self.next, Next::Unknown) {

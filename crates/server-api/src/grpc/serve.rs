@@ -13,7 +13,7 @@ use liftbridge_auth::TOKEN_ROOM_BYTES;
 use liftbridge_broker::ConnectionId;
 use liftbridge_gate::{Caller, Gate, Protocol, Visitor};
 use liftbridge_listener::{CallExecutor, Connection, Hold, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve};
-use liftbridge_pool::Place;
+use liftbridge_pool::ConnectionPermit;
 use liftbridge_proto::api::api_server::ApiServer;
 use liftbridge_proto::v1::access_server::AccessServer;
 use liftbridge_proto::v1::admin_server::AdminServer;
@@ -201,7 +201,7 @@ impl Call {
     async fn answer(self, request: Request<Body>, hold: Hold) -> Result<Response<Body>, Infallible> {
         let (Self { visitor, routes, memory }, (mut head, body)) = (self, request.into_parts());
         // A stranger's messages would pile up while its password is checked. A user's other calls must go on meanwhile.
-        let hold = visitor.place().is_some_and(Place::is_stranger).then_some(hold);
+        let hold = visitor.place().is_some_and(ConnectionPermit::is_stranger).then_some(hold);
         let caller = log_in(&visitor, head.uri.path(), &head.headers).await;
         drop(hold);
         if head.uri.path() == HEALTH_WATCH_PATH {

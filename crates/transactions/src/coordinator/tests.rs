@@ -239,7 +239,7 @@ fn a_leader_that_asks_hears_the_decision_and_an_unknown_transaction_is_aborted_w
     let (mut rig, producer) = Rig::begun();
     let ask = |rig: &mut Rig, producer, stream| {
         rig.write();
-        let marker = rig.machine.standing(Standing { producer, participant: participant(stream) });
+        let marker = rig.machine.outcome_of(AskOutcome { producer, participant: participant(stream) });
         assert_eq!(rig.write(), usize::from(marker.is_some()));
         marker.map(|marker| (marker.serial, marker.outcome))
     };

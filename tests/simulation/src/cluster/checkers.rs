@@ -63,12 +63,12 @@ pub(super) type Verdict = Result<(), String>;
 
 /// A partition that a consumer group reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct GroupPlace {
+pub(super) struct GroupPartition {
     pub(super) group: GroupId,
     pub(super) partition: PartitionKey,
 }
 
-impl fmt::Display for GroupPlace {
+impl fmt::Display for GroupPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in {}", self.group, self.partition)
     }

@@ -177,12 +177,12 @@ fn is_of_transaction(packet: &Packet) -> bool {
         Packet::Call(_, call) => {
             matches!(
                 call,
-                Call::JoinTransaction(_) | Call::Prepare(_) | Call::WriteMarkers(_) | Call::TransactionStanding(_)
+                Call::JoinTransaction(_) | Call::Prepare(_) | Call::WriteMarkers(_) | Call::TransactionOutcome(_)
             )
         }
         Packet::Answer(_, Some(answer)) => matches!(
             answer,
-            Answer::JoinTransaction(_) | Answer::Prepare(_) | Answer::WriteMarkers(_) | Answer::TransactionStanding(_)
+            Answer::JoinTransaction(_) | Answer::Prepare(_) | Answer::WriteMarkers(_) | Answer::TransactionOutcome(_)
         ),
         _ => false,
     }

@@ -40,7 +40,7 @@ use super::accident::Accident;
 use super::bucket::Bucket;
 use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use super::checkers::{
-    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPlace,
+    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPartition,
     Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages, ReadMessages,
     Replicas, Schemas, Transactions, Watermarks,
 };
@@ -179,7 +179,7 @@ pub(super) struct World {
     questions: BTreeMap<u64, Question>,
     told: BTreeMap<u64, PositionTold>,
     /// Groups that are being moved, or whose move has an unknown outcome.
-    moving: BTreeSet<GroupPlace>,
+    moving: BTreeSet<GroupPartition>,
     healing: bool,
     /// The time at which the accidents ended.
     mended_at: Duration,

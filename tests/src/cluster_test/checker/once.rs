@@ -56,15 +56,15 @@ mod tests {
     use super::super::Evidence;
     use super::super::tests::{broken, log};
     use super::*;
-    use crate::cluster_test::ledger::{Ledger, Place};
+    use crate::cluster_test::ledger::{AckedOffset, Ledger};
 
-    type Answer = Result<Place, PublishError>;
+    type Answer = Result<AckedOffset, PublishError>;
 
     const REFUSED: Answer = Err(PublishError::Closed);
     const UNKNOWN: Answer = Err(PublishError::AckTimeout { after: Duration::ZERO });
 
     fn duplicate(offset: u64) -> Answer {
-        Ok(Place { offset, is_duplicate: true })
+        Ok(AckedOffset { offset, is_duplicate: true })
     }
 
     /// Checks which rules are broken by a log with these sequences of one publisher, and by the answers to them.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::once::TIMEOUT;
 use super::{KAFKA_PUBLISHER, Load, Once, RETRY_EVERY, every};
 use crate::cluster_test::kafka::{KafkaPartition, Setback};
-use crate::cluster_test::ledger::Place;
+use crate::cluster_test::ledger::AckedOffset;
 use crate::cluster_test::message_id::MessageId;
 
 /// The time from one batch to the next.
@@ -80,7 +80,7 @@ async fn produce_idempotently(load: Load, partition: usize) {
         let (batch, sent) = (publisher.next_batch(Some(producer)), publisher.load.ledger.now());
         let Some(first) = publisher.store(&batch).await else { return };
         for (&id, offset) in batch.ids.iter().zip(first..) {
-            publisher.load.ledger.answered(partition, id, sent, Ok(Place { offset, is_duplicate: false }));
+            publisher.load.ledger.answered(partition, id, sent, Ok(AckedOffset { offset, is_duplicate: false }));
         }
         let is_repeated = std::mem::take(&mut publisher.had_setback) || publisher.dice.percent(REPEATED_PERCENT);
         if let Some((before, offset)) = before.replace((batch, first)).filter(|_| is_repeated) {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::{header, stored, until_gauge};
 
 /// One of the NATS servers: where clients are told to find it, and the only name in its certificate.
-struct Place {
+struct ServerNames {
     advertised: &'static str,
     certified: &'static str,
 }
@@ -40,7 +40,7 @@ impl Authority {
     }
 
     /// Starts a server of the cluster; `None` where none is installed.
-    async fn start(&self, number: usize, place: &Place, route: &[&str]) -> Option<NatsServer> {
+    async fn start(&self, number: usize, place: &ServerNames, route: &[&str]) -> Option<NatsServer> {
         let key = KeyPair::generate().unwrap();
         let certificate = CertificateParams::new(vec![place.certified.to_owned()]).unwrap();
         let certificate = certificate.signed_by(&key, &self.issuer).unwrap();
@@ -52,7 +52,7 @@ impl Authority {
         NatsServer::start(&[&tls[..], &cluster[..], route].concat()).await
     }
 
-    async fn client(&self, place: &Place, server: &NatsServer) -> Client {
+    async fn client(&self, place: &ServerNames, server: &NatsServer) -> Client {
         let port = server.address.rsplit(':').next().unwrap();
         let options = ConnectOptions::new().add_root_certificates(self.path("ca.pem").into()).require_tls(true);
         let connecting = options.connect(format!("{}:{port}", place.certified));
@@ -61,7 +61,7 @@ impl Authority {
 }
 
 /// A server is told of the first NATS server only, which then dies. Messages go on in both directions.
-async fn check(first: Place, second: Place) {
+async fn check(first: ServerNames, second: ServerNames) {
     let authority = Authority::new();
     // The system gives no port twice in a row, so it is free a moment later too.
     let route = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -96,12 +96,12 @@ async fn check(first: Place, second: Place) {
 
 #[tokio::test]
 async fn an_advertised_name_has_a_certificate_of_its_own() {
-    let first = Place { advertised: "127.0.0.1", certified: "127.0.0.1" };
-    check(first, Place { advertised: "localhost", certified: "localhost" }).await;
+    let first = ServerNames { advertised: "127.0.0.1", certified: "127.0.0.1" };
+    check(first, ServerNames { advertised: "localhost", certified: "localhost" }).await;
 }
 
 #[tokio::test]
 async fn an_advertised_address_may_have_the_certificate_of_the_configured_name() {
-    let first = Place { advertised: "127.0.0.1", certified: "localhost" };
-    check(first, Place { advertised: "127.0.0.1", certified: "localhost" }).await;
+    let first = ServerNames { advertised: "127.0.0.1", certified: "localhost" };
+    check(first, ServerNames { advertised: "127.0.0.1", certified: "localhost" }).await;
 }

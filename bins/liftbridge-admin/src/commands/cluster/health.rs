@@ -8,7 +8,7 @@ use liftbridge_client::{
 };
 use serde::Serialize;
 
-use super::access::Standings;
+use super::access::AccessViews;
 use super::servers::{self, ServerView};
 use super::troubled::{self, TroubledArguments, TroubledView};
 use crate::commands::archive::Uploads;
@@ -39,10 +39,10 @@ struct HealthView {
 }
 
 pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let (survey, standings) = tokio::join!(client.survey_cluster(arguments.page()), Standings::ask(client));
+    let (survey, access_views) = tokio::join!(client.survey_cluster(arguments.page()), AccessViews::ask(client));
     let survey = survey?;
     let uploads = Uploads::ask(client, &survey.status).await;
-    let mut health = HealthView::of(&survey).with(standings);
+    let mut health = HealthView::of(&survey).with(access_views);
     health.degrade(uploads.troubles());
     output.result(&health, || health.text())?;
     let is_seen = stdout().is_terminal() && stderr().is_terminal();
@@ -68,9 +68,9 @@ impl HealthView {
         }
     }
 
-    fn with(mut self, standings: Standings) -> Self {
-        self.degrade(standings.troubles());
-        self.warnings.extend(standings.warning);
+    fn with(mut self, access_views: AccessViews) -> Self {
+        self.degrade(access_views.troubles());
+        self.warnings.extend(access_views.warning);
         self
     }
 

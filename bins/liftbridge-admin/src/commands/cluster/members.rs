@@ -4,7 +4,7 @@ use liftbridge_client::{Client, ClusterStatus, Member, MemberState, MemberVote, 
 use liftbridge_types::HostPort;
 use serde::Serialize;
 
-use super::access::Standings;
+use super::access::AccessViews;
 use super::server_version::ServerVersion;
 use crate::failure::{Failure, warn};
 use crate::output::{Output, table};
@@ -33,17 +33,17 @@ pub(super) struct MemberView {
 }
 
 pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let (status, standings, described) = tokio::join!(
+    let (status, access_views, described) = tokio::join!(
         client.cluster_status(TroubledPage { skipped: 0, max: 1 }),
-        Standings::ask(client),
+        AccessViews::ask(client),
         client.describe_servers()
     );
     let mut members = MemberView::all(&status?);
     // The members matter most when the cluster is in trouble. So they are shown even without their releases.
     let servers = described.map(|described| described.servers).unwrap_or_default();
-    standings.warning.iter().for_each(|warning| warn(warning));
+    access_views.warning.iter().for_each(|warning| warn(warning));
     for member in &mut members {
-        member.policy = standings.policy_of(&member.id);
+        member.policy = access_views.policy_of(&member.id);
         let server = servers.iter().find(|server| server.id == member.id);
         member.version = Some(server.map(ServerVersion::of).unwrap_or_default());
     }

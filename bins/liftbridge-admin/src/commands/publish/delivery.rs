@@ -64,7 +64,7 @@ struct Counted {
 struct PublishedView {
     /// The place where the message is stored, if it was the only one.
     #[serde(flatten)]
-    place: Option<PlaceView>,
+    place: Option<OffsetView>,
     published: u64,
     acknowledged: u64,
     /// How many of those were stored before, if the messages have ids.
@@ -77,7 +77,7 @@ struct PublishedView {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-struct PlaceView {
+struct OffsetView {
     partition: u32,
     offset: u64,
 }
@@ -162,7 +162,7 @@ impl Delivery {
         let seconds = self.started.elapsed().max(Duration::from_nanos(1)).as_secs_f64();
         let only_ack = counted.first_ack.filter(|_| self.messages == 1);
         let view = PublishedView {
-            place: only_ack.map(|ack| PlaceView { partition: ack.partition.get(), offset: ack.offset.get() }),
+            place: only_ack.map(|ack| OffsetView { partition: ack.partition.get(), offset: ack.offset.get() }),
             published: self.messages,
             acknowledged: if self.ack == AckPolicy::None { 0 } else { counted.acknowledged },
             duplicates: Some(counted.duplicates).filter(|count| self.counts_duplicates || *count > 0),
@@ -236,7 +236,7 @@ fn per_second(count: u64, seconds: f64) -> f64 {
 
 impl PublishedView {
     fn text(&self) -> String {
-        if let Some(PlaceView { partition, offset }) = self.place {
+        if let Some(OffsetView { partition, offset }) = self.place {
             let before = if self.duplicates == Some(1) { "was there: " } else { "" };
             return format!("{before}stored in partition {partition} at offset {offset}");
         }
@@ -267,7 +267,7 @@ mod tests {
             messages_per_second: 2.0,
             ack: "leader",
         };
-        let placed = view(Some(PlaceView { partition: 0, offset: 17 }));
+        let placed = view(Some(OffsetView { partition: 0, offset: 17 }));
         assert_eq!(placed.text(), "stored in partition 0 at offset 17");
         let json = serde_json::to_string(&placed).unwrap();
         assert!(json.starts_with(r#"{"partition":0,"offset":17,"published":1,"#), "{json}");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use liftbridge_commitlog::Record;
-use liftbridge_ingest_formats::{BadRow, Charset, CsvFile, FileError, FileMessage, Lines, Notice, Place};
+use liftbridge_ingest_formats::{BadRow, Charset, CsvFile, FileError, FileMessage, InputLocation, Lines, Notice};
 use liftbridge_types::{Message, Offset};
 use tokio::sync::mpsc;
 
@@ -180,7 +180,7 @@ pub(super) fn refusal(file: &Path, error: FileError) -> Failure {
     match error {
         FileError::Read(source) => Failure::ReadFile { path: file.to_owned(), source },
         FileError::Bad(BadRow { place, column, reason, .. }) => {
-            let line = if let Place::Line(line) = place { line } else { 1 };
+            let line = if let InputLocation::Line(line) = place { line } else { 1 };
             let column = column.map(|name| format!(", column `{name}`")).unwrap_or_default();
             Failure::BadInput { place: format!("{}, line {line}{column}", file.display()), reason }
         }

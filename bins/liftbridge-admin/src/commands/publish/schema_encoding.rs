@@ -1,7 +1,7 @@
 //! Encodes the rows of `publish --csv` and `publish --encode` by the schema of the stream.
 
 use liftbridge_client::Client;
-use liftbridge_ingest_formats::{BadRow, FileError, FileMessage, JsonRow, Place, Reach, RowEncoder, RowFault};
+use liftbridge_ingest_formats::{BadRow, FileError, FileMessage, InputLocation, JsonRow, Reach, RowEncoder, RowFault};
 use liftbridge_schemas::{Encoder, EncoderChoice, PartRule, RowRules};
 
 use super::PublishArguments;
@@ -77,7 +77,7 @@ impl SchemaEncoding {
         let row = JsonRow { value: &mut value, headers: &mut entry.message.headers, decimal_sign: None };
         self.encode_row(row).map_err(|RowFault { column, reason }| {
             let reason = if let Some(field) = column { format!("field `{field}`: {reason}") } else { reason };
-            BadRow { place: Place::Line(line), number: line, column: None, reason, reach: Reach::Row }
+            BadRow { place: InputLocation::Line(line), number: line, column: None, reason, reach: Reach::Row }
         })?;
         entry.message.value = value.into();
         Ok(entry)

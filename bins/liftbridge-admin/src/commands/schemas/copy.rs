@@ -6,7 +6,7 @@ use liftbridge_client::{RegisteredSchema, SubjectVersion};
 use liftbridge_schemas::confluent::ConfigJson;
 use serde::Serialize;
 
-use super::registry::{Registry, Standing};
+use super::registry::{Registry, VersionState};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -23,7 +23,7 @@ struct CopiedView {
 struct Version {
     at: SubjectVersion,
     schema: RegisteredSchema,
-    standing: Standing,
+    version_state: VersionState,
 }
 
 pub(super) async fn run(source: Registry<'_>, target: Registry<'_>, output: &mut Output) -> Result<(), Failure> {
@@ -36,8 +36,8 @@ pub(super) async fn run(source: Registry<'_>, target: Registry<'_>, output: &mut
         *if is_present { &mut view.present_versions } else { &mut view.copied_versions } += 1;
     }
     // A version can be deleted only after those that refer to it.
-    for Version { at, standing, .. } in versions.iter().rev() {
-        if *standing == Standing::Deleted && present.get(at) != Some(&Standing::Deleted) {
+    for Version { at, version_state, .. } in versions.iter().rev() {
+        if *version_state == VersionState::Deleted && present.get(at) != Some(&VersionState::Deleted) {
             target.delete(at).await.map_err(|failure| not_copied(at, failure))?;
         }
     }
@@ -55,9 +55,9 @@ pub(super) async fn run(source: Registry<'_>, target: Registry<'_>, output: &mut
 
 async fn read(source: Registry<'_>) -> Result<Vec<Version>, Failure> {
     let mut versions = Vec::new();
-    for (at, standing) in source.versions().await? {
+    for (at, version_state) in source.versions().await? {
         match source.schema(&at).await.map_err(|failure| not_copied(&at, failure))? {
-            Some(schema) => versions.push(Version { at, schema, standing }),
+            Some(schema) => versions.push(Version { at, schema, version_state }),
             None => return Err(not_copied(&at, Failure::usage("the source lists it, but does not give it"))),
         }
     }
@@ -114,7 +114,7 @@ mod tests {
         let mut definition = SchemaDefinition::default();
         definition.references.extend(uses.map(|it| SchemaReference::new(it, SubjectVersion::new(it, 1))));
         let schema = RegisteredSchema::new(1, None, definition);
-        Version { at: SubjectVersion::new(subject, number), schema, standing: Standing::InUse }
+        Version { at: SubjectVersion::new(subject, number), schema, version_state: VersionState::InUse }
     }
 
     #[test]

@@ -58,30 +58,30 @@ pub(super) enum Registry<'a> {
 
 /// The state of a version that a registry has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum VersionState {
     InUse,
     Deleted,
 }
 
 impl Registry<'_> {
     /// All versions of all subjects.
-    pub(super) async fn versions(self) -> Result<BTreeMap<SubjectVersion, Standing>, Failure> {
+    pub(super) async fn versions(self) -> Result<BTreeMap<SubjectVersion, VersionState>, Failure> {
         let mut all = BTreeMap::new();
-        let mut add = |subject: &str, versions: Vec<u32>, standing| {
-            all.extend(versions.into_iter().map(|version| (SubjectVersion::new(subject, version), standing)));
+        let mut add = |subject: &str, versions: Vec<u32>, version_state| {
+            all.extend(versions.into_iter().map(|version| (SubjectVersion::new(subject, version), version_state)));
         };
         match self {
             Self::Own(client) => {
                 for info in client.schema_subjects().await? {
-                    add(&info.subject, info.deleted_versions, Standing::Deleted);
-                    add(&info.subject, info.versions, Standing::InUse);
+                    add(&info.subject, info.deleted_versions, VersionState::Deleted);
+                    add(&info.subject, info.versions, VersionState::InUse);
                 }
             }
             Self::Other(client) => {
                 for subject in client.subjects().await? {
                     // The first list has all versions, and the second one corrects those that are in use.
-                    add(&subject, client.versions(&subject, true).await?, Standing::Deleted);
-                    add(&subject, client.versions(&subject, false).await?, Standing::InUse);
+                    add(&subject, client.versions(&subject, true).await?, VersionState::Deleted);
+                    add(&subject, client.versions(&subject, false).await?, VersionState::InUse);
                 }
             }
         }

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use liftbridge_commitlog::Record;
 use liftbridge_coordinator::Machine;
 use liftbridge_metadata_raft::{Queue, QueuedStream};
-use liftbridge_queues::{Head, Place, QueueError, State, StateId, Store, StoreAction};
+use liftbridge_queues::{Head, QueueError, State, StateId, Store, StoreAction, StreamPartition};
 use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
 use tokio::time::{Instant, sleep};
 
@@ -179,7 +179,7 @@ fn moved(
     queue: &Queue,
     streams: &Restored<'_>,
 ) -> Option<impl Future<Output = Result<State, QueueError>>> {
-    let StateId { generation, place: Place { stream, partition }, .. } = state.head.id;
+    let StateId { generation, place: StreamPartition { stream, partition }, .. } = state.head.id;
     let (Planned { old_name, stream: restored, .. }, stream) =
         *streams.values().find(|(it, _)| it.stream.id == stream)?;
     let (generation, epoch) = match generation {
@@ -189,7 +189,7 @@ fn moved(
         _ => (queue.streams.get(&restored.definition.name)?.generation, state.head.known_epoch()),
     };
     let pointer = restored.pointers.get(partition.get() as usize)?;
-    let id = StateId { queue: queue.id, generation, place: Place { stream, partition } };
+    let id = StateId { queue: queue.id, generation, place: StreamPartition { stream, partition } };
     Some(async move {
         state.cut_at(agreed_end(plan, pointer, epoch, state.head.reach).await?);
         let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.reach) };

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_groups::cursors::{
-    CursorError, CursorName, Cursors, GroupPlace, PartitionExtent, PositionCorrection, SetCursor,
+    CursorError, CursorName, Cursors, GroupPartition, PartitionExtent, PositionCorrection, SetCursor,
 };
 use liftbridge_groups::view::GroupView;
 use liftbridge_metadata_raft::LogIndex;
@@ -90,13 +90,13 @@ impl CursorCalls<'_> {
     ///
     /// # Errors
     /// See [`CursorError`].
-    pub async fn places_of_group(
+    pub async fn partitions_of_group(
         self,
         _request: &Authorized<()>,
         cursors_partition: PartitionId,
         group: &str,
         count_max: usize,
-    ) -> Result<Vec<GroupPlace>, CursorError> {
+    ) -> Result<Vec<GroupPartition>, CursorError> {
         let places = self.look(cursors_partition, |cursors| cursors.places(group)).await?;
         Ok(places.into_iter().take(count_max).collect())
     }
@@ -114,7 +114,7 @@ impl CursorCalls<'_> {
             let Ok(positions) = self.look(led.route().partition, gather).await else { continue };
             room -= positions.len();
             *is_read = room > 0;
-            for (group, GroupPlace { stream, partition }, next) in positions {
+            for (group, GroupPartition { stream, partition }, next) in positions {
                 kept.groups.entry(group).or_default().place(&stream, partition, kafka_offset(next));
             }
         }

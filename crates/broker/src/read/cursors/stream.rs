@@ -19,8 +19,8 @@ pub(crate) async fn make_cursors_stream(node: Weak<Node>, config: CursorsConfig,
     let mut stream = CURSORS;
     stream.partitions = config.partitions;
     stream.replicas = config.replicas;
-    let Some(mut standing) = node.upgrade().map(|node| node.member.standing.clone()) else { return };
-    while standing.wait_for(|standing| standing.part == Part::Controller).await.is_ok() {
+    let Some(mut raft_status) = node.upgrade().map(|node| node.member.raft_status.clone()) else { return };
+    while raft_status.wait_for(|raft_status| raft_status.part == Part::Controller).await.is_ok() {
         let Some(node) = node.upgrade().filter(|node| node.member.lifecycle.is_running()) else { return };
         let definition = definition_of(stream, node.replicas.clock.now());
         match make_own_stream(&node, CreateStream { subject: subject.clone(), ..definition }).await {

@@ -152,12 +152,12 @@ mod tests {
     use liftbridge_types::{LeaderEpoch, TIME_TO_LIVE_HEADER};
 
     use super::*;
-    use crate::batch::Standing;
+    use crate::batch::Watermarks;
 
     fn source(base: u64, headers: &[Header]) -> Batch {
         let mut builder = BatchBuilder::new();
         (0..4).for_each(|key| builder.push(Some(&[key]), b"value", headers).unwrap());
-        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(1), Timestamp::EPOCH, Standing::default());
+        let (_, bytes) = builder.seal(Offset::new(base), LeaderEpoch::new(1), Timestamp::EPOCH, Watermarks::default());
         Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
     }
 

@@ -44,7 +44,7 @@ fn a_batch_gets_its_place_from_the_leader_and_keeps_the_clients_checksum() {
         let checked = EncodedBatch::check(sent.clone(), &RULES).unwrap();
         assert_eq!((checked.record_count(), checked.payload_bytes(), checked.bytes()), (2, 802, sent.len()));
         let (offset, epoch, time) = (Offset::new(7), LeaderEpoch::new(3), Timestamp::from_nanos(100));
-        let (_, stored) = checked.seal(offset, epoch, time, Standing::default());
+        let (_, stored) = checked.seal(offset, epoch, time, Watermarks::default());
         assert_eq!(stored[44..], sent[44..], "{compression}");
         let batch = OpenBatch::parse(&Bytes::from(stored)).unwrap();
         let places: Vec<_> = batch.records().map(|record| (record.offset.get(), record.time.as_nanos())).collect();
@@ -124,7 +124,7 @@ proptest! {
         });
         if let Ok(checked) = EncodedBatch::check(bad, &RULES) {
             let count = checked.record_count() as usize;
-            let (_, stored) = checked.seal(Offset::ZERO, LeaderEpoch::new(1), Timestamp::default(), Standing::default());
+            let (_, stored) = checked.seal(Offset::ZERO, LeaderEpoch::new(1), Timestamp::default(), Watermarks::default());
             let batch = Batch::parse(&Bytes::from(stored)).unwrap();
             prop_assert_eq!(batch.records().filter(Result::is_ok).count(), count);
         }

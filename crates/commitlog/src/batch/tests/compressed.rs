@@ -28,7 +28,7 @@ fn batches(codec: Codec, count: usize) -> (Batch, Batch) {
     }
     let mut seal = |compression| {
         builder.compress_with(compression);
-        let (_, bytes) = builder.seal(Offset::new(100), LeaderEpoch::new(3), Timestamp::EPOCH, Standing::default());
+        let (_, bytes) = builder.seal(Offset::new(100), LeaderEpoch::new(3), Timestamp::EPOCH, Watermarks::default());
         Batch::parse(&Bytes::copy_from_slice(bytes)).unwrap()
     };
     (seal(Compression::of(codec)), seal(Compression::NONE))

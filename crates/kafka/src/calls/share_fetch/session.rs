@@ -8,7 +8,7 @@ use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::{Queue, QueueMember};
 use liftbridge_kafka_codec::messages::share_fetch::Request;
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
-use liftbridge_queues::{Parting, Place};
+use liftbridge_queues::{Parting, StreamPartition};
 use liftbridge_types::{NAME_BYTES_MAX, PartitionId};
 
 use super::Named;
@@ -47,11 +47,11 @@ impl<'a> Readable<'a> {
     }
 
     /// A partition that this server leads.
-    pub(super) fn led(&self, index: i32) -> Result<Place, ErrorCode> {
+    pub(super) fn led(&self, index: i32) -> Result<StreamPartition, ErrorCode> {
         let (stream, admitted) = self.topic.as_ref().map_err(|code| *code)?;
         let led = self.client.broker().reading().led(admitted, stream.name.as_str(), index).map_err(Failure::from)?;
         let (stream, partition) = led.id();
-        Ok(Place { stream, partition })
+        Ok(StreamPartition { stream, partition })
     }
 }
 
@@ -137,7 +137,7 @@ impl Visit {
                 let place = ids
                     .stream(topic)
                     .zip(PartitionId::from_wire(index))
-                    .map(|(stream, partition)| Place { stream, partition });
+                    .map(|(stream, partition)| StreamPartition { stream, partition });
                 places.extend(place.filter(|_| {
                     !matches!(led, Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
                 }));

@@ -62,9 +62,9 @@ impl ApiService {
         call: Call<v1::AccessStatusRequest>,
     ) -> Result<v1::AccessStatusResponse, Status> {
         let admitted = ask(&call.caller, Need::on_cluster(Action::ClusterStatus))?;
-        let standings = self.broker.access().access_standings(&admitted).await.into_iter();
-        let servers = standings
-            .map(|(id, it)| v1::ServerAccess { id: id.to_string(), standing: it.map(convert::access_standing) });
+        let statuses = self.broker.access().access_statuses(&admitted).await.into_iter();
+        let servers =
+            statuses.map(|(id, it)| v1::ServerAccess { id: id.to_string(), standing: it.map(convert::access_status) });
         let state = self.gate.state();
         Ok(v1::AccessStatusResponse { mode: state.mode.to_wire(), version: state.version, servers: servers.collect() })
     }

@@ -1,13 +1,11 @@
 //! What this server says about its own part in access control. Rules and quotas are in `liftbridge-access-wire`.
 
 use liftbridge_access_wire::Wire as _;
-use liftbridge_broker::AccessStanding;
+use liftbridge_broker::AccessStatus;
 use liftbridge_gate::AppliedLimit;
 use liftbridge_proto::v1;
 
-pub(crate) fn access_standing(
-    AccessStanding { version, policy_file, audit_trouble }: AccessStanding,
-) -> v1::AccessStanding {
+pub(crate) fn access_status(AccessStatus { version, policy_file, audit_trouble }: AccessStatus) -> v1::AccessStanding {
     v1::AccessStanding { version, policy_file, audit_trouble }
 }
 

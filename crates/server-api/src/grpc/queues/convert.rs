@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_broker::{
-    DeadLetterFilter, DeadLetterPlace, DeadLetters, DescribedQueue, FoundLetter, PartitionRoute, Queue, QueuePartition,
-    Record, SettleResult, TakenMessage, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, FoundLetter, PartitionRoute, Queue,
+    QueuePartition, Record, SettleResult, TakenMessage, named_streams,
 };
 use liftbridge_proto::{api, v1};
-use liftbridge_queues::{HandoutOutcome, Place, QueueError, Reason, Settlement, Verdict};
+use liftbridge_queues::{HandoutOutcome, QueueError, Reason, Settlement, StreamPartition, Verdict};
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
 use tonic::Status;
 
@@ -31,7 +31,7 @@ pub(super) fn settlement(wire: &v1::RangeOutcome) -> Result<Settlement, QueueErr
     let partition = PartitionId::new(wire.partition).zip(wire.offsets);
     let (partition, span) = partition.ok_or_else(|| QueueError::Invalid("an outcome names no message".to_owned()))?;
     Ok(Settlement {
-        place: Place { stream: StreamId::new(wire.stream_id), partition },
+        place: StreamPartition { stream: StreamId::new(wire.stream_id), partition },
         offsets: Offset::new(span.start)..Offset::new(span.end),
         serial: wire.serial,
         verdict: verdict(wire.outcome(), &wire.error, wire.delay_ms)?,
@@ -114,10 +114,10 @@ pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, 
     })
 }
 
-pub(super) fn letters_place(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterPlace, Status> {
+pub(super) fn letters_place(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterCursor, Status> {
     let v1::DeadLettersPlace { partition, offset, end } = wire.unwrap_or_default();
     let partition = PartitionId::from_wire(partition).ok_or_else(|| status::invalid(&"`from` is no partition"))?;
-    Ok(DeadLetterPlace { partition, offset: Offset::new(offset), end: end.map(Offset::new) })
+    Ok(DeadLetterCursor { partition, offset: Offset::new(offset), end: end.map(Offset::new) })
 }
 
 pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
@@ -132,7 +132,7 @@ pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
         error: letter.error,
         is_replayed,
     };
-    let place = |DeadLetterPlace { partition, offset, end }| v1::DeadLettersPlace {
+    let place = |DeadLetterCursor { partition, offset, end }| v1::DeadLettersPlace {
         partition: partition.to_wire(),
         offset: offset.get(),
         end: end.map(Offset::get),

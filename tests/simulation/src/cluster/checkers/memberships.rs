@@ -7,7 +7,7 @@ use std::sync::Arc;
 use liftbridge_metadata_raft::{ClusterState, Group, GroupMember, LogIndex};
 use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Offset};
 
-use super::{GroupPlace, Verdict};
+use super::{GroupPartition, Verdict};
 
 /// One membership of a consumer in a group, with the group's epoch in which it began.
 pub(in crate::cluster) type Stay = (GroupId, ConsumerId, GroupEpoch);
@@ -28,8 +28,8 @@ pub(in crate::cluster) struct Memberships {
     /// All memberships. The value is an epoch by which the membership had ended; `None` = it has not ended.
     stays: BTreeMap<Stay, Option<GroupEpoch>>,
     /// The confirmed commits, by the number of requests at that time. The value is the epoch that the member knew.
-    taken: BTreeMap<GroupPlace, Vec<(u64, GroupEpoch)>>,
-    logs: BTreeMap<GroupPlace, Logged>,
+    taken: BTreeMap<GroupPartition, Vec<(u64, GroupEpoch)>>,
+    logs: BTreeMap<GroupPartition, Logged>,
 }
 
 /// The records of one position. A record does not name its writer, so each request for its value may have made it.
@@ -72,7 +72,7 @@ impl Memberships {
     /// Checks the confirmation of request `asked`. There have been `count` requests by now.
     pub(in crate::cluster) fn on_committed(
         &mut self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         commit: &Commit,
         asked: u64,
         count: u64,
@@ -84,14 +84,14 @@ impl Memberships {
     }
 
     /// Notes a request that the group shall go on at `next`.
-    pub(in crate::cluster) fn on_sent(&mut self, place: GroupPlace, next: Offset, commit: Option<Commit>) {
+    pub(in crate::cluster) fn on_sent(&mut self, place: GroupPartition, next: Offset, commit: Option<Commit>) {
         self.logs.entry(place).or_default().sent.entry(next).or_default().push(commit);
     }
 
     /// Checks the committed record at `offset` of `__cursors`. Returns whether it is new, and the commit of a member.
     pub(in crate::cluster) fn on_stored(
         &mut self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         offset: Offset,
         next: Offset,
     ) -> Result<bool, String> {
@@ -108,7 +108,7 @@ impl Memberships {
     /// `latest` is the epoch that an earlier committer knew.
     fn check(
         &self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         Commit { consumer, since, .. }: &Commit,
         latest: Option<GroupEpoch>,
     ) -> Verdict {
@@ -136,7 +136,7 @@ mod tests {
     fn a_late_commit_of_a_replaced_member_is_noticed_and_a_timely_one_is_not() {
         let (group, a, b) = (GroupId::new("g").unwrap(), ConsumerId::new("a").unwrap(), ConsumerId::new("b").unwrap());
         let partition = PartitionKey { stream: StreamId::new(3), partition: PartitionId::default() };
-        let place = GroupPlace { group: group.clone(), partition };
+        let place = GroupPartition { group: group.clone(), partition };
         let stay = |id: &ConsumerId, since| (group.clone(), id.clone(), GroupEpoch::new(since));
         let mut memberships = Memberships::default();
         memberships.on_known(LogIndex::new(6), &BTreeSet::from([stay(&a, 5), stay(&b, 6)]));

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use liftbridge_types::{ConsumerId, Offset};
 
-use super::{GroupPlace, Verdict};
+use super::{GroupPartition, Verdict};
 
 /// The commits that were confirmed to each consumer. Requests are numbered in their order.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct OwnCommits {
-    committed: BTreeMap<(GroupPlace, ConsumerId), Vec<(u64, Offset)>>,
+    committed: BTreeMap<(GroupPartition, ConsumerId), Vec<(u64, Offset)>>,
     count: usize,
 }
 
@@ -17,7 +17,7 @@ impl OwnCommits {
     /// Notes a confirmed commit of everything before `next`. There had been `count` requests by then.
     pub(in crate::cluster) fn on_committed(
         &mut self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         consumer: &ConsumerId,
         count: u64,
         next: Offset,
@@ -35,7 +35,7 @@ impl OwnCommits {
     /// begin.
     pub(in crate::cluster) fn on_given(
         &self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         consumer: &ConsumerId,
         asked: u64,
         offset: Offset,
@@ -50,7 +50,7 @@ impl OwnCommits {
     }
 
     /// Forgets the commits for this partition: the group was moved.
-    pub(in crate::cluster) fn on_moved(&mut self, place: &GroupPlace) {
+    pub(in crate::cluster) fn on_moved(&mut self, place: &GroupPartition) {
         self.committed.retain(|(of, _), _| of != place);
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use liftbridge_types::Offset;
 
-use super::{GroupPlace, Verdict};
+use super::{GroupPartition, Verdict};
 
 /// The positions that servers have answered. Requests are numbered in their order.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Positions {
-    places: BTreeMap<GroupPlace, Told>,
+    places: BTreeMap<GroupPartition, Told>,
 }
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ impl Positions {
     /// Checks the answer to request `asked`: the group goes on at `next`. There have been `count` requests by now.
     pub(in crate::cluster) fn on_told(
         &mut self,
-        place: &GroupPlace,
+        place: &GroupPartition,
         (asked, count): (u64, u64),
         next: Offset,
     ) -> Verdict {
@@ -41,7 +41,12 @@ impl Positions {
     }
 
     /// Notes a commit that was confirmed.
-    pub(in crate::cluster) fn on_committed(&mut self, place: &GroupPlace, (asked, count): (u64, u64), next: Offset) {
+    pub(in crate::cluster) fn on_committed(
+        &mut self,
+        place: &GroupPartition,
+        (asked, count): (u64, u64),
+        next: Offset,
+    ) {
         let told = self.places.entry(place.clone()).or_default();
         if asked > told.moved_at && told.said.last().is_none_or(|(_, before)| *before < next) {
             told.said.push((count, next));
@@ -49,12 +54,12 @@ impl Positions {
     }
 
     /// Notes that the group was moved to `next`.
-    pub(in crate::cluster) fn on_moved(&mut self, place: &GroupPlace, count: u64, next: Offset) {
+    pub(in crate::cluster) fn on_moved(&mut self, place: &GroupPartition, count: u64, next: Offset) {
         self.places.insert(place.clone(), Told { said: vec![(count, next)], moved_at: count });
     }
 
     /// The latest position of each group.
-    pub(in crate::cluster) fn places(&self) -> impl Iterator<Item = (&GroupPlace, Offset)> {
+    pub(in crate::cluster) fn places(&self) -> impl Iterator<Item = (&GroupPartition, Offset)> {
         self.places.iter().filter_map(|(place, told)| Some((place, told.said.last()?.1)))
     }
 }

@@ -73,8 +73,8 @@ impl World {
     /// The state of a partition on all servers, as text.
     fn shown(&self, key: PartitionKey) -> String {
         let replica = |server: &Server| Some(server.process.as_ref()?.replicas().get(&key)?.shown());
-        let standing = |server: &Server| server.process.as_ref().map(crate::cluster::process::Process::shown);
-        let shown = self.servers.values().map(|server| (server.number, standing(server), replica(server)));
+        let raft_status = |server: &Server| server.process.as_ref().map(crate::cluster::process::Process::shown);
+        let shown = self.servers.values().map(|server| (server.number, raft_status(server), replica(server)));
         format!("{:#?}", shown.collect::<Vec<_>>())
     }
 }

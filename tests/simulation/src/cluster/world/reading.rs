@@ -9,7 +9,7 @@ use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, StreamName, curso
 use tokio::sync::mpsc::{self, error::TryRecvError};
 
 use super::{Step, World};
-use crate::cluster::checkers::{Commit, GroupPlace};
+use crate::cluster::checkers::{Commit, GroupPartition};
 use crate::cluster::consumer::{Asked, Consumer, Membership, Reading, Source};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::process::Given;
@@ -86,7 +86,7 @@ impl World {
             return Ok(());
         }
         if let (Some(end), Some(source)) = (reading.in_hand.take(), &reading.source) {
-            let place = GroupPlace { group: consumer.group.clone(), partition: source.partition };
+            let place = GroupPartition { group: consumer.group.clone(), partition: source.partition };
             self.rules.processed.on_processed(&place, reading.processed..end);
             reading.processed = end;
         }
@@ -160,7 +160,7 @@ impl World {
         }
         let (place, next, stream) = places.swap_remove(self.dice.index(places.len()));
         let next = Offset::new(self.dice.below(next.get() + 1));
-        let GroupPlace { group, partition: PartitionKey { stream: id, partition } } = place.clone();
+        let GroupPartition { group, partition: PartitionKey { stream: id, partition } } = place.clone();
         let set = SetCursor {
             name: name_of(&group, &(stream, partition)),
             position: last_before(next),
@@ -220,7 +220,7 @@ impl World {
             What::Move { stream, next } => (stream, next, None),
         };
         let partition = PartitionKey { stream, partition: question.partition };
-        self.rules.memberships.on_sent(GroupPlace { group: question.group.clone(), partition }, next, commit);
+        self.rules.memberships.on_sent(GroupPartition { group: question.group.clone(), partition }, next, commit);
     }
 
     /// Checks a committed record of `__cursors`.
@@ -228,7 +228,7 @@ impl World {
         let Some((name, position, Some(stream))) = stored_cursor::decode(&seen.key, &seen.value) else { return Ok(()) };
         let Some(group) = group_of_cursor(&name.cursor).and_then(|id| GroupId::new(id).ok()) else { return Ok(()) };
         let partition = PartitionKey { stream, partition: PartitionId::from_wire(name.partition).unwrap_or_default() };
-        let (place, next) = (GroupPlace { group, partition }, next_after(position));
+        let (place, next) = (GroupPartition { group, partition }, next_after(position));
         if self.rules.memberships.on_stored(&place, seen.offset, next)? && !self.is_excused(&place) {
             self.count("stored commits of members");
             self.rules.processed.check(&place, next)?;
@@ -250,7 +250,7 @@ impl World {
     fn get_messages(&mut self, consumer: &Consumer, asked: u64, reading: &mut Reading) -> Result<(), String> {
         let Some(source) = &mut reading.source else { return Ok(()) };
         let (partition, next) = (source.partition, reading.processed);
-        let place = GroupPlace { group: consumer.group.clone(), partition };
+        let place = GroupPartition { group: consumer.group.clone(), partition };
         if self.is_excused(&place) {
             return Ok(());
         }
@@ -296,7 +296,7 @@ impl World {
             // Messages that were removed before they were read do not count.
             let is_behind = |reading: &Reading| {
                 // A consumer reads nothing while the answer to a move of its group is missing.
-                let place = |source: &Source| GroupPlace { group: group.clone(), partition: source.partition };
+                let place = |source: &Source| GroupPartition { group: group.clone(), partition: source.partition };
                 let is_moving = reading.source.as_ref().is_some_and(|source| self.moving.contains(&place(source)));
                 let ends = reading.source.as_ref().and_then(ends);
                 !is_moving && ends.is_none_or(|(log_start, log_end)| reading.committed.max(log_start) < log_end)
@@ -308,7 +308,7 @@ impl World {
 
     /// Whether the right position of a group in a partition is not known: messages or positions were given up, or
     /// the group is being moved.
-    fn is_excused(&self, place: &GroupPlace) -> bool {
+    fn is_excused(&self, place: &GroupPartition) -> bool {
         self.has_given_up_positions()
             || self.is_given_up(place.partition)
             || self.excuses(Excuse::GroupMoving, self.moving.contains(place))
@@ -317,7 +317,7 @@ impl World {
     /// Checks the answer to a request about a position.
     pub(super) fn on_told(&mut self, request: u64, told: PositionTold) -> Result<(), String> {
         let Some(Question { group, partition, what }) = self.questions.remove(&request) else { return Ok(()) };
-        let place = |stream| GroupPlace { group: group.clone(), partition: PartitionKey { stream, partition } };
+        let place = |stream| GroupPartition { group: group.clone(), partition: PartitionKey { stream, partition } };
         let asked = (request, self.requests);
         match (&what, &told) {
             (What::Move { stream, next }, PositionTold::Set) => {

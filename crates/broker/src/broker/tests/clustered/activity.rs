@@ -27,7 +27,7 @@ async fn no_event_is_lost_with_the_controller() {
     }
     cluster.until("all keep the events", |broker| in_sync(broker, "__activity") == 3).await;
     let names: Vec<String> = (0..20).map(|number| format!("s{number:02}")).collect();
-    let controls = |broker: &&Broker| broker.node.member.standing.borrow().part == Part::Controller;
+    let controls = |broker: &&Broker| broker.node.member.raft_status.borrow().part == Part::Controller;
     let lost = cluster.brokers.iter().find(controls).unwrap().id().clone();
     let survivors: Vec<&Broker> = cluster.brokers.iter().filter(|broker| *broker.id() != lost).collect();
     for name in &names[..10] {

@@ -1,6 +1,6 @@
 //! Two of three brokers are gone. The third gets requests, or is started.
 
-use liftbridge_metadata_raft::Standing;
+use liftbridge_metadata_raft::RaftStatus;
 
 use super::*;
 use crate::admin::{Obstacle, TroubledPage};
@@ -106,9 +106,9 @@ async fn a_broker_that_is_left_alone_says_who_is_missing_before_its_caller_gives
     let cluster = Cluster::of(3).await;
     let why = NoMajority { missing: vec![id(1), id(2)] };
     why.missing.iter().for_each(|id| cluster.network.cut_off(id));
-    let mut standing = cluster.brokers[0].node.member.standing.clone();
-    let has_none = |standing: &Standing| standing.controller.is_none();
-    tokio::time::timeout(TIMEOUT, standing.wait_for(has_none)).await.expect("it loses the controller").unwrap();
+    let mut raft_status = cluster.brokers[0].node.member.raft_status.clone();
+    let has_none = |raft_status: &RaftStatus| raft_status.controller.is_none();
+    tokio::time::timeout(TIMEOUT, raft_status.wait_for(has_none)).await.expect("it loses the controller").unwrap();
     assert_decides_nothing(&cluster.brokers[0], &why).await;
     cluster.stop().await;
 }

@@ -37,7 +37,7 @@ const FREE_IN_GO: [Action; 6] = [
 
 /// What one client may do under one view.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Permissions {
     pub(crate) view: Arc<View>,
     pub(crate) identity: Identity,
     pub(crate) rights: Rights,
@@ -47,8 +47,8 @@ pub(crate) struct Standing {
     pub(crate) allowances: Allowances,
 }
 
-impl Standing {
-    /// The standing of a client that is logged in and has no quotas.
+impl Permissions {
+    /// The permissions of a client that is logged in and has no quotas.
     pub(crate) fn new(gate: &Shared, view: Arc<View>, identity: Identity) -> Self {
         let (rights, is_superuser) = (view.policy.rights_of(&identity), gate.is_superuser(&identity));
         Self { view, identity, rights, is_superuser, ended: None, allowances: Allowances::default() }

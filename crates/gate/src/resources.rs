@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_pool::{Allowance, Full, Lanes, Place, Pool, Purpose};
+use liftbridge_pool::{Allowance, ConnectionPermit, Full, Lanes, Pool, Purpose};
 use parking_lot::Mutex;
 
 const REQUESTS: Purpose = Purpose {
@@ -64,17 +64,17 @@ impl Pools {
 
 /// What one connection has of its listener and of the memory.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct ConnectionResources {
     /// `None` on the local socket, which a full server must still serve.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<ConnectionPermit>,
     pub(crate) allowance: Allowance,
     /// The owner of the latest request that was welcome. Before that, the one that the connection shows.
     pub(crate) owner: Mutex<Owner>,
 }
 
-impl Room {
+impl ConnectionResources {
     /// A client with a certificate has logged in by its handshake.
-    pub(crate) fn new(place: Option<Place>, owner: Owner) -> Self {
+    pub(crate) fn new(place: Option<ConnectionPermit>, owner: Owner) -> Self {
         if let Some(place) = place.as_ref().filter(|_| owner.user_name().is_some()) {
             // Its first request is told if there is no place.
             let _ = place.admit(&owner);

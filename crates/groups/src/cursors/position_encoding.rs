@@ -9,7 +9,7 @@ use super::record::parts_of;
 /// that there is no position. Clients and servers take any other negative number for the beginning.
 const BEFORE_THE_FIRST: i64 = -2;
 /// The position of a group that processes the message at `next` next.
-pub(super) fn place_before(next: Offset) -> i64 {
+pub(super) fn position_before(next: Offset) -> i64 {
     next.previous().map_or(BEFORE_THE_FIRST, |last| i64::try_from(last.get()).unwrap_or(i64::MAX))
 }
 
@@ -19,14 +19,14 @@ pub(super) fn next_behind(position: i64) -> Offset {
 }
 
 /// The consumer group and the partition that a cursor's key stands for; `None` if it is not the cursor of a group.
-pub(super) fn place_of_key(key: &[u8]) -> Option<(&str, GroupPlace)> {
+pub(super) fn partition_of_cursor_key(key: &[u8]) -> Option<(&str, GroupPartition)> {
     let (cursor, stream, partition) = parts_of(key)?;
-    Some((group_of_cursor(cursor)?, GroupPlace { stream: stream.to_owned(), partition }))
+    Some((group_of_cursor(cursor)?, GroupPartition { stream: stream.to_owned(), partition }))
 }
 
 /// A partition in which a consumer group has a position.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct GroupPlace {
+pub struct GroupPartition {
     /// The name of the stream, which may be deleted.
     pub stream: String,
     /// The number of the partition in the API.
@@ -40,17 +40,17 @@ mod tests {
 
     #[test]
     fn a_key_tells_whose_position_it_is() {
-        let place = GroupPlace { stream: "orders".to_owned(), partition: 3 };
-        assert_eq!(place_of_key(&key("__group:a,b", "orders", 3)), Some(("a,b", place)));
-        assert_eq!(place_of_key(&key("place", "orders", 3)), None);
-        assert_eq!(place_of_key(b"__group:odd"), None);
-        assert_eq!(place_of_key(b"\xff"), None);
+        let place = GroupPartition { stream: "orders".to_owned(), partition: 3 };
+        assert_eq!(partition_of_cursor_key(&key("__group:a,b", "orders", 3)), Some(("a,b", place)));
+        assert_eq!(partition_of_cursor_key(&key("place", "orders", 3)), None);
+        assert_eq!(partition_of_cursor_key(b"__group:odd"), None);
+        assert_eq!(partition_of_cursor_key(b"\xff"), None);
     }
 
     #[test]
     fn a_position_tells_the_message_that_comes_next() {
         for next in [0, 1, 7].map(Offset::new) {
-            assert_eq!(next_behind(place_before(next)), next);
+            assert_eq!(next_behind(position_before(next)), next);
         }
     }
 }

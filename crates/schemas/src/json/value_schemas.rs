@@ -10,7 +10,7 @@ use crate::budget::Budget;
 use crate::data_type::{DataType, TypeWalk};
 
 /// What a schema says about one value.
-pub(super) struct Place<'a> {
+pub(super) struct ValueSchemas<'a> {
     /// All schemas that may apply to it.
     pub(super) nodes: Vec<Node<'a>>,
     pub(super) types: Types,
@@ -18,7 +18,7 @@ pub(super) struct Place<'a> {
     pub(super) budget: &'a Budget,
 }
 
-impl<'a> Place<'a> {
+impl<'a> ValueSchemas<'a> {
     pub(super) fn of(schemas: impl IntoIterator<Item = Node<'a>>, budget: &'a Budget) -> Self {
         let mut place = Self { nodes: Vec::new(), types: Types::NONE, budget };
         for schema in schemas {

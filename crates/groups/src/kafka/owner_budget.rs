@@ -40,14 +40,14 @@ pub(super) struct Held {
 
 /// The share of a request's owner, with what the request has taken so far.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct OwnerBudget {
     pub(super) owner: Option<Owner>,
     pub(super) share: Share,
     /// The table that has refused the request.
     pub(super) refusal: Option<&'static SharedTable>,
 }
 
-impl Room {
+impl OwnerBudget {
     /// The entry with its new size. `None` if the request's owner has no room for it.
     pub(super) fn resize(&mut self, before: &Held, bytes: usize) -> Option<Held> {
         if bytes <= before.bytes {

@@ -30,7 +30,7 @@ pub enum Part {
 
 /// The role of this server, and the present controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// The role of this server.
     pub part: Part,
     /// The controller, as far as this server knows one.

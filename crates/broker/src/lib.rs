@@ -137,10 +137,10 @@ pub use publish::{
     SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
 };
 pub use queues::{
-    BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, FoundLetter, GiveQueue,
-    PutQueue, QueueMember, QueuePartition, QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX,
-    SeekQueue, SeekTo, SettleResult, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, Writes,
-    named_streams, rights_for_copies, targets_of,
+    BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, GiveQueue, PutQueue,
+    PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX,
+    SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage,
+    UseQueue, named_streams, rights_for_copies, targets_of,
 };
 pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
 pub use reports::{

@@ -27,7 +27,7 @@ use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::link_service::LinkService;
 use crate::peers::calls::AskCommitted;
-use crate::queue_state::LedQueues;
+use crate::queue_state::ActiveQueues;
 use crate::reports::{CommittedOffsets, CommittedRanges, ShownSetting};
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
@@ -63,7 +63,7 @@ pub(crate) struct Node {
     pub(crate) memberships: Mutex<Memberships>,
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
-    pub(crate) queues: LedQueues,
+    pub(crate) queues: ActiveQueues,
     pub(crate) compute: ComputePool,
     pub(crate) schemas: crate::schema_state::SchemaState,
     /// The links to other clusters, once they run.

@@ -1,10 +1,10 @@
 //! The queues that are at work on this server, each with its dispatcher and the partitions that it reads. `queues` has
 //! the tasks and the calls that use them.
 
-mod led_queue;
+mod active_queue;
 mod memory;
-mod shelves;
-mod source;
+mod partition_reader;
+mod read_buffers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,37 +13,37 @@ use std::sync::atomic::AtomicUsize;
 use liftbridge_coordinator::WARNING_PREFIX;
 use parking_lot::Mutex;
 
-pub(crate) use led_queue::{Led, LedQueue, Work, isolation_of};
+pub(crate) use active_queue::{ActiveQueue, QueueInner, QueueTask, isolation_of};
 pub(crate) use memory::QueueMemory;
-pub(crate) use shelves::Step;
-pub(crate) use source::{Source, Unreadable};
+pub(crate) use partition_reader::{PartitionReader, Unreadable};
+pub(crate) use read_buffers::TakeStep;
 
-use crate::reports::QueueLoad;
+use crate::reports::QueueMetrics;
 
 /// The queues that have a member or due work here. Any other queue has no task and no memory.
 #[derive(Debug)]
-pub(crate) struct LedQueues {
+pub(crate) struct ActiveQueues {
     /// By id. Lock it before a queue.
-    pub(crate) all: Mutex<BTreeMap<u64, Arc<LedQueue>>>,
+    pub(crate) all: Mutex<BTreeMap<u64, Arc<ActiveQueue>>>,
     pub(crate) memory: Arc<QueueMemory>,
     /// Counts the takes of members without a connection, so that each begins at another leader.
     pub(crate) take_count: AtomicUsize,
     /// What the last scrape has measured.
-    pub(crate) measured: Mutex<Arc<[QueueLoad]>>,
+    pub(crate) measured: Mutex<Arc<[QueueMetrics]>>,
 }
 
-impl LedQueues {
+impl ActiveQueues {
     pub(crate) fn new(bytes_max: u64) -> Self {
         let (all, take_count, measured) = Default::default();
         Self { all, memory: Arc::new(QueueMemory::new(bytes_max)), take_count, measured }
     }
 
-    pub(crate) fn get(&self, id: u64) -> Option<Arc<LedQueue>> {
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<ActiveQueue>> {
         self.all.lock().get(&id).cloned()
     }
 
     /// The queues that are at work here.
-    pub(crate) fn loaded(&self) -> Vec<Arc<LedQueue>> {
+    pub(crate) fn loaded(&self) -> Vec<Arc<ActiveQueue>> {
         self.all.lock().values().cloned().collect()
     }
 

@@ -2,27 +2,27 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `changing` | creates, changes and deletes queues |
+//! | `definitions` | creates, changes and deletes queues |
 //! | `storing` | the way to the states in `__queues`, and the upkeep of those that are kept here |
-//! | `running` | the task of a queue at a leader: loads partitions, runs timers, writes states |
-//! | `member` | a member at a leader |
+//! | `leader_task` | the task of a queue at a leader: loads partitions, runs timers, writes states |
+//! | `worker` | a member at a leader |
 //! | `taking` | takes and settles at any server, for members without a connection |
-//! | `copying`, `reports` | dead letters and retry streams |
+//! | `dead_lettering`, `reports` | dead letters and retry streams |
 //! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
-mod changing;
-mod copying;
+mod dead_lettering;
+mod definitions;
 mod describing;
-mod member;
+mod leader_task;
 mod owners;
 mod replaying;
 mod reports;
-mod running;
 mod seeking;
 mod storing;
 mod taking;
 mod targets;
+mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,15 +31,15 @@ use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
 
-pub use changing::{PutQueue, QueuePlan, RemoveQueue, StreamsChange, Writes};
+pub use definitions::{PutQueue, PutQueueMode, QueuePlan, RemoveQueue, StreamsChange};
 pub use describing::{DescribedQueue, QueuePartition};
-pub use member::QueueMember;
 pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};
-pub use replaying::{DeadLetterCursor, DeadLetterFilter, DeadLetters, FoundLetter, ReadDeadLetters, Replay};
+pub use replaying::{DeadLetterCursor, DeadLetterFilter, DeadLetters, ReadDeadLetters, Replay, StoredDeadLetter};
 pub use seeking::{SeekQueue, SeekTo};
-pub(crate) use storing::keep_states;
+pub(crate) use storing::maintain_stores;
 pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
 pub use targets::targets_of;
+pub use worker::QueueWorker;
 
 use crate::broker::QueueCalls;
 use crate::cluster::CATCHING_UP_TIMEOUT;
@@ -50,7 +50,7 @@ use crate::streams::{LocalPartition, LocalStream};
 pub struct UseQueue(pub Arc<Queue>);
 
 /// A partition whose messages a queue gives.
-struct Queued {
+struct InputPartition {
     id: StateId,
     stream: Arc<LocalStream>,
     partition: Arc<LocalPartition>,
@@ -99,7 +99,7 @@ impl QueueCalls<'_> {
     }
 
     /// A queue that another server knows in this version.
-    async fn known_elsewhere(self, id: u64, version: u64) -> Result<Arc<Queue>, QueueError> {
+    async fn wait_for_version(self, id: u64, version: u64) -> Result<Arc<Queue>, QueueError> {
         self.check_running()?;
         self.node.member.agreement.catch_up_to(LogIndex::new(version), CATCHING_UP_TIMEOUT).await;
         let known = self.with_id(id).filter(|queue| queue.version >= version);
@@ -109,17 +109,17 @@ impl QueueCalls<'_> {
     }
 
     /// The partitions whose messages a queue gives, by stream name.
-    fn partitions_of(self, queue: &Queue) -> Vec<Queued> {
+    fn partitions_of(self, queue: &Queue) -> Vec<InputPartition> {
         let mut all = Vec::new();
         for (name, queued) in sources(queue) {
             let Some(stream) = self.node.replicas.streams.get(name) else { continue };
             all.extend(stream.partitions.iter().map(|partition| {
-                let place = StreamPartition { stream: stream.id, partition: partition.route().partition };
-                Queued {
-                    id: StateId { queue: queue.id, generation: queued.generation, place },
+                let stream_partition = StreamPartition { stream: stream.id, partition: partition.route().partition };
+                InputPartition {
+                    id: StateId { queue: queue.id, generation: queued.generation, stream_partition },
                     stream: Arc::clone(&stream),
                     partition: Arc::clone(partition),
-                    start: queued.start_in(place.stream, place.partition),
+                    start: queued.start_in(stream_partition.stream, stream_partition.partition),
                 }
             }));
         }
@@ -127,7 +127,7 @@ impl QueueCalls<'_> {
     }
 
     /// The leaders of those partitions, each with its partitions. `None` has those without one.
-    fn leaders_of(self, queue: &Queue) -> BTreeMap<Option<BrokerId>, Vec<Queued>> {
+    fn leaders_of(self, queue: &Queue) -> BTreeMap<Option<BrokerId>, Vec<InputPartition>> {
         let mut leaders = BTreeMap::<_, Vec<_>>::new();
         for queued in self.partitions_of(queue) {
             leaders.entry(queued.partition.leader()).or_default().push(queued);
@@ -135,10 +135,16 @@ impl QueueCalls<'_> {
         leaders
     }
 
-    fn leader_of(self, place: StreamPartition) -> Result<BrokerId, QueueError> {
-        let leader =
-            self.node.replicas.streams.get_by_id(place.stream).and_then(|it| it.partition(place.partition)?.leader());
-        leader.ok_or_else(|| QueueError::unavailable(format_args!("partition {} has no leader", place.partition)))
+    fn leader_of(self, stream_partition: StreamPartition) -> Result<BrokerId, QueueError> {
+        let leader = self
+            .node
+            .replicas
+            .streams
+            .get_by_id(stream_partition.stream)
+            .and_then(|it| it.partition(stream_partition.partition)?.leader());
+        leader.ok_or_else(|| {
+            QueueError::unavailable(format_args!("partition {} has no leader", stream_partition.partition))
+        })
     }
 }
 

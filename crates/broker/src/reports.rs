@@ -251,28 +251,28 @@ impl GroupLag {
 
 /// A queue in one stream, as the server that keeps its states has measured it.
 #[derive(Clone, Debug)]
-pub(crate) struct QueueLoad {
+pub(crate) struct QueueMetrics {
     pub(crate) queue: GroupId,
     pub(crate) stream: StreamName,
     /// `None` if a leader has not answered.
     pub(crate) backlog: Option<u64>,
-    pub(crate) open: u64,
-    pub(crate) leaving: u64,
-    pub(crate) open_for: Duration,
+    pub(crate) pending: u64,
+    pub(crate) dead_lettering: u64,
+    pub(crate) pending_for: Duration,
     pub(crate) totals: Totals,
     /// Whether its owner lacks a right for its copies. `None` if that is not known.
     pub(crate) is_blocked: Option<bool>,
 }
 
-impl QueueLoad {
+impl QueueMetrics {
     pub(crate) fn new(queue: GroupId, stream: StreamName) -> Self {
         Self {
             queue,
             stream,
             backlog: Some(0),
-            open: 0,
-            leaving: 0,
-            open_for: Duration::ZERO,
+            pending: 0,
+            dead_lettering: 0,
+            pending_for: Duration::ZERO,
             totals: Totals::default(),
             is_blocked: None,
         }

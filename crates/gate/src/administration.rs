@@ -189,7 +189,7 @@ impl Caller {
         let mut notes = Vec::from_iter(notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)));
         if sees_all && is_by_rules {
             notes.extend(self.gate().ways_by_subject(&permissions, need));
-            notes.extend(self.gate().ways_by_queue(&permissions, need));
+            notes.extend(self.gate().queue_bypass_notes(&permissions, need));
             notes.extend(self.gate().ways_by_schema_check(&permissions, need));
         }
         let explanation = (sees_all && is_by_rules).then(|| permissions.rights.explain(need.action, need.resource));

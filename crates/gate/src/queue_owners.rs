@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, OptionFuture};
 use liftbridge_audit::Actor;
 use liftbridge_auth::{AccessMode, Action, Found, Identity, Limit, Owner, Source, check_name};
-use liftbridge_broker::{Broker, GiveQueue, Principal, Queue, QueueOwner, QueuePlan, Writes};
+use liftbridge_broker::{Broker, GiveQueue, Principal, PutQueueMode, Queue, QueueOwner, QueuePlan};
 use liftbridge_queues::QueueError;
 
 use crate::arrival::{LOCAL_NAME, Protocol};
@@ -66,14 +66,14 @@ impl Caller {
 
     /// Makes the client the owner if its plan has the server copy more than before. Otherwise those copies would go on
     /// with another user's rights after the client has lost its own.
-    pub(crate) async fn choose_owner(&self, broker: &Broker, plan: &mut QueuePlan, writes: Writes) {
+    pub(crate) async fn choose_owner(&self, broker: &Broker, plan: &mut QueuePlan, mode: PutQueueMode) {
         // Without rules no right is asked for, so none can be taken away.
         if self.identity().is_anonymous() && self.0.gate.mode() != AccessMode::Enforce {
             return;
         }
         if let Some(before) = &plan.before {
             // A share consumer that adds its topic may lack the right to those of the other members.
-            if writes == Writes::ShareGroup || plan.targets.is_empty() || !plan.copies_more() {
+            if mode == PutQueueMode::ShareGroup || plan.targets.is_empty() || !plan.copies_more() {
                 return;
             }
             // An administrator who helps a team must not lend it all rights by accident.

@@ -13,7 +13,7 @@ const QUEUES_MAX: usize = 5;
 
 impl Shared {
     /// The notes about reading or writing a stream.
-    pub(crate) fn ways_by_queue(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
+    pub(crate) fn queue_bypass_notes(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
         let is_about_stream =
             need.resource.kind == Kind::Stream && matches!(need.action, Action::Publish | Action::Subscribe);
         let queues =

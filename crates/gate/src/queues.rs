@@ -235,7 +235,7 @@ impl Caller {
             self.confirm(&plan)?;
             plan.missing.iter().try_for_each(|stream| self.confirm(stream))?;
             broker.queues().check_targets(&plan)?;
-            self.choose_owner(broker, &mut plan, request.writes).await;
+            self.choose_owner(broker, &mut plan, request.mode).await;
             if is_trial || plan.is_empty() {
                 return Ok(Arc::new(plan.after));
             }

@@ -159,7 +159,7 @@ pub(crate) async fn settle(api: &Api, known: Known, head: &Parts, body: Body) ->
     let verdicts = verdicts.map_err(|error| Refusal::new(Code::BadBody, error.to_string()))?;
     let results = broker.queues().settle(&used, verdicts).await?.into_iter().map(|result| match result {
         SettleResult::Ok => "ok",
-        SettleResult::Over => "over",
+        SettleResult::Expired => "over",
         SettleResult::Unavailable => "unavailable",
     });
     Ok(json_line(StatusCode::OK, &json!({ "results": Vec::from_iter(results) })))

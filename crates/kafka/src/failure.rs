@@ -190,7 +190,7 @@ impl From<QueueRefusal> for Failure {
         let code = match error {
             QueueError::NotFound(_) => Code::GROUP_ID_NOT_FOUND,
             QueueError::NoStream(_) => Code::UNKNOWN_TOPIC_OR_PARTITION,
-            QueueError::HasMembers => Code::NON_EMPTY_GROUP,
+            QueueError::HasWorkers => Code::NON_EMPTY_GROUP,
             QueueError::LevelNotReached | QueueError::Exists(_) | QueueError::Invalid(_) => Code::INVALID_REQUEST,
             QueueError::Full(_) => Code::GROUP_MAX_SIZE_REACHED,
             QueueError::Unavailable(_) | QueueError::Metadata(_) => Code::COORDINATOR_NOT_AVAILABLE,

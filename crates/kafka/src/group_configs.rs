@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{PutQueue, Queue, StreamsChange, Writes};
+use liftbridge_broker::{PutQueue, PutQueueMode, Queue, StreamsChange};
 use liftbridge_gate::QueueRefusal;
 use liftbridge_groups::kafka::GroupRules;
 use liftbridge_kafka_codec::ErrorCode;
@@ -209,7 +209,7 @@ pub(crate) async fn change(
         is_trial || settings.values().all(Option::is_none) && client.broker().queues().known(group).is_none();
     let request = PutQueue {
         name: group.to_owned(),
-        writes: Writes::GroupConfigs,
+        mode: PutQueueMode::GroupConfigs,
         settings,
         streams: StreamsChange::Add(Vec::new()),
     };

@@ -7,7 +7,7 @@ mod sessions;
 use liftbridge_pool::{Pool, Purpose};
 use parking_lot::Mutex;
 
-pub(crate) use members::{Assigned, Beat, Members};
+pub(crate) use members::{AssignedTopic, Heartbeat, Members};
 pub(crate) use sessions::{SessionKey, Sessions, ShareSession};
 
 const MEMORY: Purpose =
@@ -28,10 +28,10 @@ impl ShareGroups {
 
     /// Ends the sessions that a connection has opened.
     pub(crate) fn on_connection_end(&self, connection: u64, is_stopping: bool) {
-        let ended = self.sessions.lock().take_those_of(connection);
+        let ended = self.sessions.lock().remove_by_connection(connection);
         // The stop of a server is not the fault of the records.
         for session in ended.iter().filter(|_| is_stopping) {
-            session.member.leave(liftbridge_queues::Parting::Closes);
+            session.worker.leave(liftbridge_queues::LeaveReason::Closed);
         }
     }
 }

@@ -67,9 +67,9 @@ pub struct Take {
 
 /// Messages of one partition that are given together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Handout {
+pub struct Delivery {
     /// The partition.
-    pub place: StreamPartition,
+    pub stream_partition: StreamPartition,
     /// Has these messages and no others.
     pub batch: Batch,
     /// Their offsets, ascending.
@@ -79,17 +79,17 @@ pub struct Handout {
     /// See [`Ticket::serial`](crate::Ticket::serial).
     pub serial: u64,
     /// Whether it is a suspect, which its member must hold alone.
-    pub is_alone: bool,
+    pub is_suspect: bool,
 }
 
-impl Handout {
+impl Delivery {
     /// The number of its messages.
     pub fn count(&self) -> u64 {
         self.batch.header().record_count.into()
     }
 
     /// About the size of its messages without compression.
-    pub fn plain_bytes(&self) -> usize {
+    pub fn uncompressed_bytes(&self) -> usize {
         self.batch.unpacked_bytes().max(self.batch.bytes().len())
     }
 }
@@ -105,9 +105,9 @@ pub struct SettleTickets {
 
 /// What has become of one [`Settlement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HandoutOutcome {
+pub struct RangeResult {
     /// The messages whose ticket no longer counts.
-    pub over: Vec<Range<Offset>>,
+    pub expired: Vec<Range<Offset>>,
     /// Whether the verdict for the other ones was not confirmed. They may come again.
     pub is_in_doubt: bool,
 }
@@ -118,16 +118,16 @@ pub struct AskProgress {
     /// The id of the queue.
     pub queue: u64,
     /// Whether the leader loads the queue, because dead letters wait.
-    pub wakes: bool,
+    pub activates: bool,
 }
 
 /// A queue as one leader knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LedProgress {
+pub struct LeaderProgress {
     /// The partitions that it has loaded.
     pub partitions: Vec<Progress>,
     /// The names of the members that it has.
-    pub members: Vec<String>,
+    pub workers: Vec<String>,
     /// Why it cannot load, save or copy.
     pub trouble: Option<String>,
 }
@@ -140,7 +140,7 @@ pub struct ChangePartition {
     /// The version of the queue that the caller knows.
     pub version: u64,
     /// The partition.
-    pub place: StreamPartition,
+    pub stream_partition: StreamPartition,
     /// The change.
     pub change: PartitionChange,
 }
@@ -151,13 +151,13 @@ pub enum PartitionChange {
     /// All messages before this offset are done, and no others.
     Seek(Offset),
     /// These messages are open again, without tries.
-    Reopen(Vec<Original>),
+    Redeliver(Vec<OriginalMessage>),
 }
 
 /// The message that a dead letter is a copy of. Its time tells it from another message at the same offset, also after
 /// a restore, which gives its stream another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Original {
+pub struct OriginalMessage {
     /// Its offset.
     pub offset: Offset,
     /// Its time.
@@ -166,7 +166,7 @@ pub struct Original {
 
 /// The answer to a [`ChangePartition`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changed {
+pub struct PartitionChanged {
     /// The originals that the partition no longer has.
-    pub gone: Vec<Original>,
+    pub gone: Vec<OriginalMessage>,
 }

@@ -12,12 +12,12 @@ use liftbridge_types::{
 
 use crate::state::Reason;
 
-const DEAD: &str = "Liftbridge-Dead-";
-const RETRY: &str = "Liftbridge-Retry-";
+const DEAD_LETTER_PREFIX: &str = "Liftbridge-Dead-";
+const RETRY_PREFIX: &str = "Liftbridge-Retry-";
 /// Kafka's own dead letters have these.
-const OF_KAFKA: &str = "__dlq.errors.";
+const KAFKA_DLQ_PREFIX: &str = "__dlq.errors.";
 /// With these, the copy would expire, or pass for a duplicate.
-const RENAMED: [&str; 4] = [MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, DUPLICATE_HEADER, TIME_TO_LIVE_HEADER];
+const RENAMED_HEADERS: [&str; 4] = [MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, DUPLICATE_HEADER, TIME_TO_LIVE_HEADER];
 /// The ids of copies begin so.
 const ID_PREFIX: &str = "__queue:";
 
@@ -37,7 +37,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    fn marks(&self) -> [(&'static str, String); 5] {
+    fn header_values(&self) -> [(&'static str, String); 5] {
         [
             ("Stream", self.stream.clone()),
             ("Partition", self.partition.to_string()),
@@ -49,11 +49,11 @@ impl Origin {
 
     fn of(record: &Record, prefix: &str) -> Option<Self> {
         Some(Self {
-            stream: mark(record, prefix, "Stream")?,
-            stream_id: StreamId::new(mark(record, prefix, "Stream-Id")?),
-            partition: PartitionId::new(mark(record, prefix, "Partition")?)?,
-            offset: Offset::new(mark(record, prefix, "Offset")?),
-            time: Timestamp::from_nanos(mark(record, prefix, "Time")?),
+            stream: parse_header(record, prefix, "Stream")?,
+            stream_id: StreamId::new(parse_header(record, prefix, "Stream-Id")?),
+            partition: PartitionId::new(parse_header(record, prefix, "Partition")?)?,
+            offset: Offset::new(parse_header(record, prefix, "Offset")?),
+            time: Timestamp::from_nanos(parse_header(record, prefix, "Time")?),
         })
     }
 }
@@ -93,52 +93,56 @@ impl DeadLetter {
             ("delivery.count", tries.to_string()),
             ("message", error.clone()),
         ];
-        let own = own.into_iter().chain(origin.marks()).map(|(name, text)| header(DEAD, name, text));
-        let mut added = Vec::from_iter(own.chain(of_kafka.map(|(name, text)| header(OF_KAFKA, name, text))));
+        let own =
+            own.into_iter().chain(origin.header_values()).map(|(name, text)| header(DEAD_LETTER_PREFIX, name, text));
+        let mut added = Vec::from_iter(own.chain(of_kafka.map(|(name, text)| header(KAFKA_DLQ_PREFIX, name, text))));
         if *has_body {
             return copy(record, added, id);
         }
-        added.extend([header(DEAD, "Body", "left-out".to_owned()), header(KAFKA_NULL_HEADER, "", "true".to_owned())]);
+        added.extend([
+            header(DEAD_LETTER_PREFIX, "Body", "left-out".to_owned()),
+            header(KAFKA_NULL_HEADER, "", "true".to_owned()),
+        ]);
         copy(&Record { key: None, value: Bytes::new(), headers: Vec::new(), ..*record }, added, id)
     }
 
     /// `None` if the record is no dead letter.
     pub fn of(record: &Record) -> Option<Self> {
         Some(Self {
-            queue: mark(record, DEAD, "Queue")?,
-            origin: Origin::of(record, DEAD)?,
-            tries: mark(record, DEAD, "Tries")?,
-            reason: Reason::named(&mark::<String>(record, DEAD, "Reason")?)?,
-            error: mark(record, DEAD, "Error")?,
-            has_body: mark::<String>(record, DEAD, "Body").is_none(),
+            queue: parse_header(record, DEAD_LETTER_PREFIX, "Queue")?,
+            origin: Origin::of(record, DEAD_LETTER_PREFIX)?,
+            tries: parse_header(record, DEAD_LETTER_PREFIX, "Tries")?,
+            reason: Reason::named(&parse_header::<String>(record, DEAD_LETTER_PREFIX, "Reason")?)?,
+            error: parse_header(record, DEAD_LETTER_PREFIX, "Error")?,
+            has_body: parse_header::<String>(record, DEAD_LETTER_PREFIX, "Body").is_none(),
         })
     }
 }
 
 /// What a message of a retry stream says about its original.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RetryMark {
+pub struct RetryHeaders {
     /// Where it was published.
     pub origin: Origin,
     /// The number of the try that this copy is for. The original was the first.
     pub tries: u16,
 }
 
-impl RetryMark {
+impl RetryHeaders {
     /// The copy of `record` for the retry stream.
     pub fn copy_of(&self, record: &Record, id: &str) -> Message {
-        let marks = [("Tries", self.tries.to_string())].into_iter().chain(self.origin.marks());
-        copy(record, marks.map(|(name, text)| header(RETRY, name, text)).collect(), id)
+        let header_values = [("Tries", self.tries.to_string())].into_iter().chain(self.origin.header_values());
+        copy(record, header_values.map(|(name, text)| header(RETRY_PREFIX, name, text)).collect(), id)
     }
 
     /// `None` if the record has no such mark.
     pub fn of(record: &Record) -> Option<Self> {
-        Some(Self { origin: Origin::of(record, RETRY)?, tries: mark(record, RETRY, "Tries")? })
+        Some(Self { origin: Origin::of(record, RETRY_PREFIX)?, tries: parse_header(record, RETRY_PREFIX, "Tries")? })
     }
 }
 
 /// The message in a dead letter, to be published again.
-pub fn revived(letter: &Record, id: &str) -> Message {
+pub fn copy_for_replay(letter: &Record, id: &str) -> Message {
     copy(letter, Vec::new(), id)
 }
 
@@ -146,11 +150,11 @@ pub fn revived(letter: &Record, id: &str) -> Message {
 fn copy(record: &Record, mut added: Vec<Header>, id: &str) -> Message {
     added.push(header(MESSAGE_ID_HEADER, "", format!("{ID_PREFIX}{id}")));
     let is_ours = |Header { name, value }: &Header| {
-        [DEAD, RETRY, OF_KAFKA].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
+        [DEAD_LETTER_PREFIX, RETRY_PREFIX, KAFKA_DLQ_PREFIX].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
             || name == MESSAGE_ID_HEADER && value.starts_with(ID_PREFIX.as_bytes())
     };
     let renamed = |Header { name, value }: &Header| {
-        let acts = RENAMED.iter().any(|acting| name.eq_ignore_ascii_case(acting.as_bytes()));
+        let acts = RENAMED_HEADERS.iter().any(|acting| name.eq_ignore_ascii_case(acting.as_bytes()));
         Header {
             name: if acts { [b"Original-", &name[..]].concat().into() } else { name.clone() },
             value: value.clone(),
@@ -170,7 +174,7 @@ fn header(prefix: &str, name: &str, text: String) -> Header {
     Header { name: [prefix, name].concat().into(), value: text.into() }
 }
 
-fn mark<T: FromStr>(record: &Record, prefix: &str, name: &str) -> Option<T> {
+fn parse_header<T: FromStr>(record: &Record, prefix: &str, name: &str) -> Option<T> {
     let header = record.headers.iter().rfind(|it| it.name.strip_prefix(prefix.as_bytes()) == Some(name.as_bytes()))?;
     str::from_utf8(&header.value).ok()?.parse().ok()
 }
@@ -220,12 +224,12 @@ mod tests {
 
     #[test]
     fn a_copy_of_a_copy_has_only_the_new_marks() {
-        let mark = RetryMark { origin: letter(true).origin, tries: 2 };
+        let mark = RetryHeaders { origin: letter(true).origin, tries: 2 };
         let retry = stored(mark.copy_of(&message([("a", "1")]), "x"));
-        assert_eq!(RetryMark::of(&retry), Some(mark));
+        assert_eq!(RetryHeaders::of(&retry), Some(mark));
         let dead = stored(letter(true).copy_of(&retry, "y"));
-        assert_eq!(RetryMark::of(&dead), None);
-        assert_eq!(names(&revived(&dead, "z")), ["a", MESSAGE_ID_HEADER]);
+        assert_eq!(RetryHeaders::of(&dead), None);
+        assert_eq!(names(&copy_for_replay(&dead, "z")), ["a", MESSAGE_ID_HEADER]);
     }
 
     #[test]

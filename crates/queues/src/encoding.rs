@@ -17,11 +17,11 @@ use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use thiserror::Error;
 
-use crate::state::{Death, Head, Open, Page, Phase, Reason, StateId, StreamPartition, Totals};
+use crate::state::{FinalFailure, Head, Page, PendingRange, Phase, Reason, StateId, StreamPartition, Totals};
 
-const FREE: u64 = 0;
+const AVAILABLE: u64 = 0;
 const WAITING: u64 = 1;
-const LEAVING: u64 = 2;
+const DEAD_LETTERING: u64 = 2;
 
 /// The bytes are not what this version writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -74,14 +74,22 @@ fn time(time: Millis) -> u64 {
 
 impl StateId {
     pub(crate) fn write(&self, bytes: &mut Vec<u8>) {
-        put(bytes, [self.queue, self.generation, self.place.stream.get(), self.place.partition.get().into()]);
+        put(
+            bytes,
+            [
+                self.queue,
+                self.generation,
+                self.stream_partition.stream.get(),
+                self.stream_partition.partition.get().into(),
+            ],
+        );
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let (queue, generation) = (reader.number("queue")?, reader.number("generation")?);
         let stream = StreamId::new(reader.number("stream")?);
         let partition = PartitionId::new(reader.number("partition")?).ok_or(Malformed { field: "partition" })?;
-        Ok(Self { queue, generation, place: StreamPartition { stream, partition } })
+        Ok(Self { queue, generation, stream_partition: StreamPartition { stream, partition } })
     }
 }
 
@@ -91,7 +99,7 @@ impl Head {
         let mut bytes = Vec::new();
         self.id.write(&mut bytes);
         put(&mut bytes, [self.leader_epoch.get(), self.term, self.write, self.confirmed]);
-        put(&mut bytes, [self.reach.get(), self.reach_epoch.get()]);
+        put(&mut bytes, [self.next_offset.get(), self.next_offset_epoch.get()]);
         put(&mut bytes, self.totals.to_numbers());
         bytes
     }
@@ -107,13 +115,22 @@ impl Head {
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let (id, leader_epoch) = (StateId::read(reader)?, LeaderEpoch::new(reader.number("leader epoch")?));
         let (term, write, confirmed) = (reader.number("term")?, reader.number("write")?, reader.number("confirmed")?);
-        let reach = Offset::new(reader.number("reach")?);
-        let reach_epoch = LeaderEpoch::new(reader.number("reach epoch")?);
+        let next_offset = Offset::new(reader.number("reach")?);
+        let next_offset_epoch = LeaderEpoch::new(reader.number("reach epoch")?);
         let mut totals = Totals::default().to_numbers();
         for total in &mut totals {
             *total = reader.number("total")?;
         }
-        Ok(Self { id, leader_epoch, term, write, confirmed, reach, reach_epoch, totals: Totals::from_numbers(totals) })
+        Ok(Self {
+            id,
+            leader_epoch,
+            term,
+            write,
+            confirmed,
+            next_offset,
+            next_offset_epoch,
+            totals: Totals::from_numbers(totals),
+        })
     }
 }
 
@@ -122,16 +139,25 @@ impl Page {
     pub fn encode(&self) -> Vec<u8> {
         let (mut bytes, first) = (Vec::new(), Self::span(self.number).start);
         put(&mut bytes, [self.number]);
-        for open in &self.open {
-            let tries = open.tries.saturating_sub(matches!(open.phase, Phase::Given { .. }).into());
-            let start = open.offsets.start.since(first);
-            put(&mut bytes, [start, open.count(), tries.into(), open.silences.into(), time(open.opened_at)]);
-            match &open.phase {
-                Phase::Free | Phase::Given { .. } => put(&mut bytes, [FREE]),
+        for pending in &self.pending {
+            let tries = pending.tries.saturating_sub(matches!(pending.phase, Phase::InFlight { .. }).into());
+            let start = pending.offsets.start.since(first);
+            put(
+                &mut bytes,
+                [
+                    start,
+                    pending.count(),
+                    tries.into(),
+                    pending.unanswered_tries.into(),
+                    time(pending.first_delivered_at),
+                ],
+            );
+            match &pending.phase {
+                Phase::Available | Phase::InFlight { .. } => put(&mut bytes, [AVAILABLE]),
                 Phase::Waiting { due, delay } => put(&mut bytes, [WAITING, time(*due), time(*delay)]),
-                Phase::Leaving { death, .. } => {
-                    put(&mut bytes, [LEAVING, death.reason as u64, time(death.at)]);
-                    put_text(&mut bytes, &death.error);
+                Phase::DeadLettering { final_failure, .. } => {
+                    put(&mut bytes, [DEAD_LETTERING, final_failure.reason as u64, time(final_failure.at)]);
+                    put_text(&mut bytes, &final_failure.error);
                 }
             }
         }
@@ -144,18 +170,25 @@ impl Page {
     /// See [`Malformed`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader(bytes);
-        let mut page = Self { number: reader.number("page")?, open: Vec::new() };
+        let mut page = Self { number: reader.number("page")?, pending: Vec::new() };
         let span = Self::span(page.number);
         while !reader.0.is_empty() {
             let start = span.start.plus(reader.number("start")?);
             let offsets = start..start.plus(reader.number("count")?);
-            let follows = page.open.last().is_none_or(|before| before.offsets.end <= start);
+            let follows = page.pending.last().is_none_or(|before| before.offsets.end <= start);
             if !follows || offsets.is_empty() || offsets.end > span.end {
                 return Err(Malformed { field: "range" });
             }
-            let (tries, silences) = (reader.number("tries")?, reader.number("silences")?);
-            let opened_at = reader.number("opened at")?;
-            page.open.push(Open { offsets, tries, silences, opened_at, serial: 0, phase: read_phase(&mut reader)? });
+            let (tries, unanswered_tries) = (reader.number("tries")?, reader.number("silences")?);
+            let first_delivered_at = reader.number("opened at")?;
+            page.pending.push(PendingRange {
+                offsets,
+                tries,
+                unanswered_tries,
+                first_delivered_at,
+                serial: 0,
+                phase: read_phase(&mut reader)?,
+            });
         }
         Ok(page)
     }
@@ -163,12 +196,13 @@ impl Page {
 
 fn read_phase(reader: &mut Reader<'_>) -> Result<Phase, Malformed> {
     Ok(match reader.number("phase")? {
-        FREE => Phase::Free,
+        AVAILABLE => Phase::Available,
         WAITING => Phase::Waiting { due: reader.number("due")?, delay: reader.number("delay")? },
-        LEAVING => {
+        DEAD_LETTERING => {
             let reason = *Reason::ALL.get(reader.number::<usize>("reason")?).ok_or(Malformed { field: "reason" })?;
-            let death = Death { reason, at: reader.number("at")?, error: reader.text("error")?.to_owned() };
-            Phase::Leaving { death: Arc::new(death), write: 0 }
+            let final_failure =
+                FinalFailure { reason, at: reader.number("at")?, error: reader.text("error")?.to_owned() };
+            Phase::DeadLettering { final_failure: Arc::new(final_failure), write: 0 }
         }
         _ => return Err(Malformed { field: "phase" }),
     })

@@ -24,7 +24,7 @@ pub enum QueueError {
     Invalid(String),
     /// The request needs a queue without members.
     #[error("the queue has members: stop them first")]
-    HasMembers,
+    HasWorkers,
     /// A limit is reached.
     #[error("{0}")]
     Full(String),
@@ -42,7 +42,7 @@ classes!(QueueError, metadata Metadata {
     Self::NoStream(_) => NotFound.because("no-stream"),
     Self::Exists(_) => Exists.because("queue-exists"),
     Self::Invalid(_) => Invalid.because("invalid"),
-    Self::HasMembers => WrongState.because("queue-has-members"),
+    Self::HasWorkers => WrongState.because("queue-has-members"),
     Self::Full(_) => Full.because("queue-full"),
     Self::Unavailable(_) => Unavailable.because("queue-unavailable"),
 });

@@ -1,6 +1,6 @@
-//! Which dead letters of one partition wait for a replay. It is a state like that of a queue: the letters from `reach`
-//! on were never looked at, and the open ones were passed by a filter. So no letter is replayed twice, whatever the
-//! filters of the replays are.
+//! Which dead letters of one partition wait for a replay. It is a state like that of a queue: the letters from
+//! `next_offset` on were never looked at, and the open ones were passed by a filter. So no letter is replayed twice,
+//! whatever the filters of the replays are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,46 +11,49 @@ use crate::state::{Head, Page, State};
 
 /// See the module.
 #[derive(Debug)]
-pub struct Replays {
+pub struct ReplayState {
     head: Head,
     pages: BTreeMap<u64, Page>,
     changed: BTreeSet<u64>,
 }
 
-impl Replays {
+impl ReplayState {
     /// Begins with a stored state.
     pub fn new(State { head, pages }: State) -> Self {
         Self { head, pages: pages.into_iter().map(|page| (page.number, page)).collect(), changed: BTreeSet::new() }
     }
 
     /// The first offset that no replay has looked at.
-    pub fn reach(&self) -> Offset {
-        self.head.reach
+    pub fn next_offset(&self) -> Offset {
+        self.head.next_offset
     }
 
     /// The first offset from `from` on whose letter may wait.
     pub fn next_waiting(&self, from: Offset) -> Offset {
-        let mut later = self.pages.range(Page::number_of(from)..).flat_map(|(_, page)| &page.open);
-        later.find(|open| open.offsets.end > from).map_or(self.head.reach, |open| open.offsets.start).max(from)
+        let mut later = self.pages.range(Page::number_of(from)..).flat_map(|(_, page)| &page.pending);
+        later
+            .find(|pending| pending.offsets.end > from)
+            .map_or(self.head.next_offset, |pending| pending.offsets.start)
+            .max(from)
     }
 
-    /// Of the offsets in `span`, only these wait. The span must not begin after [`Self::reach`].
-    pub fn note(&mut self, span: &Range<Offset>, waiting: &BTreeSet<Offset>) {
+    /// Of the offsets in `span`, only these wait. The span must not begin after [`Self::next_offset`].
+    pub fn set_waiting(&mut self, span: &Range<Offset>, waiting: &BTreeSet<Offset>) {
         let known = self.pages.range(Page::number_of(span.start)..=Page::number_of(span.end.max(span.start)));
         let numbers = known.map(|(number, _)| *number).chain(waiting.iter().copied().map(Page::number_of));
         for number in BTreeSet::from_iter(numbers) {
             let others = self.pages.get(&number).into_iter().flat_map(Page::offsets).filter(|it| !span.contains(it));
             let offsets = BTreeSet::from_iter(others.chain(waiting.range(Page::span(number)).copied()));
-            self.pages.insert(number, Page::with_open(number, offsets));
+            self.pages.insert(number, Page::with_pending(number, offsets));
             self.changed.insert(number);
         }
-        self.head.reach = self.head.reach.max(span.end);
+        self.head.next_offset = self.head.next_offset.max(span.end);
     }
 
     /// The first write after the load.
     pub fn into_change(mut self) -> State {
         let pages = self.changed.iter().filter_map(|number| self.pages.remove(number)).collect();
-        State { head: Head { write: 1, reach_epoch: self.head.leader_epoch, ..self.head }, pages }
+        State { head: Head { write: 1, next_offset_epoch: self.head.leader_epoch, ..self.head }, pages }
     }
 }
 
@@ -63,14 +66,15 @@ mod tests {
 
     #[test]
     fn a_letter_that_a_filter_has_passed_waits_for_a_later_replay() {
-        let place = StreamPartition { stream: StreamId::new(1), partition: PartitionId::default() };
-        let head = Head::new(StateId { queue: 1, generation: 0, place }, LeaderEpoch::default(), Offset::ZERO);
-        let mut replays = Replays::new(State { head, pages: Vec::new() });
-        let next = |replays: &Replays| [0, 6, 2001, 3001].map(|from| replays.next_waiting(Offset::new(from)).get());
+        let stream_partition = StreamPartition { stream: StreamId::new(1), partition: PartitionId::default() };
+        let head =
+            Head::new(StateId { queue: 1, generation: 0, stream_partition }, LeaderEpoch::default(), Offset::ZERO);
+        let mut replays = ReplayState::new(State { head, pages: Vec::new() });
+        let next = |replays: &ReplayState| [0, 6, 2001, 3001].map(|from| replays.next_waiting(Offset::new(from)).get());
 
-        replays.note(&(Offset::ZERO..Offset::new(3000)), &[5, 2000].map(Offset::new).into());
+        replays.set_waiting(&(Offset::ZERO..Offset::new(3000)), &[5, 2000].map(Offset::new).into());
         assert_eq!(next(&replays), [5, 2000, 3000, 3001]);
-        replays.note(&(Offset::new(5)..Offset::new(6)), &BTreeSet::new());
-        assert_eq!(next(&Replays::new(replays.into_change())), [2000, 2000, 3000, 3001]);
+        replays.set_waiting(&(Offset::new(5)..Offset::new(6)), &BTreeSet::new());
+        assert_eq!(next(&ReplayState::new(replays.into_change())), [2000, 2000, 3000, 3001]);
     }
 }

@@ -27,7 +27,7 @@ pub struct StateId {
     /// The index at which the stream was added to the queue, or [`Self::REPLAYS`].
     pub generation: u64,
     /// The partition.
-    pub place: StreamPartition,
+    pub stream_partition: StreamPartition,
 }
 
 impl StateId {
@@ -50,9 +50,9 @@ pub struct Head {
     /// because they lack its pages.
     pub confirmed: u64,
     /// The first offset that was never given.
-    pub reach: Offset,
-    /// The leadership whose log had all offsets before `reach`. 0 = not known.
-    pub reach_epoch: LeaderEpoch,
+    pub next_offset: Offset,
+    /// The leadership whose log had all offsets before `next_offset`. 0 = not known.
+    pub next_offset_epoch: LeaderEpoch,
     /// What has become of its messages.
     pub totals: Totals,
 }
@@ -60,17 +60,18 @@ pub struct Head {
 impl Head {
     /// A state that has done nothing, and begins at `start`.
     pub fn new(id: StateId, leader_epoch: LeaderEpoch, start: Offset) -> Self {
-        let (reach_epoch, totals) = Default::default();
-        Self { id, leader_epoch, term: 0, write: 0, confirmed: 0, reach: start, reach_epoch, totals }
+        let (next_offset_epoch, totals) = Default::default();
+        Self { id, leader_epoch, term: 0, write: 0, confirmed: 0, next_offset: start, next_offset_epoch, totals }
     }
 
-    /// The state says nothing about messages of a later epoch than this, even if their offsets are before `reach`.
+    /// The state says nothing about messages of a later epoch than this, even if their offsets are before
+    /// `next_offset`.
     ///
     /// A forced election, or a power cut on a stream that does not sync, takes messages out of a log. Other messages
     /// get their offsets, from a later leader.
     pub fn known_epoch(&self) -> LeaderEpoch {
         // A new state begins among the messages from before the queue got the stream. Epochs are metadata indexes.
-        self.reach_epoch.max(LeaderEpoch::new(self.id.generation))
+        self.next_offset_epoch.max(LeaderEpoch::new(self.id.generation))
     }
 }
 
@@ -78,7 +79,7 @@ impl Head {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Given to members, with each try.
-    pub given: u64,
+    pub delivered: u64,
     /// Acknowledged.
     pub acked: u64,
     /// Failed, with another try to come.
@@ -94,13 +95,13 @@ pub struct Totals {
 impl Totals {
     /// The counts in their stored order.
     pub fn to_numbers(self) -> [u64; 8] {
-        let Self { given, acked, retried, dead: [tries, rejected, report], dropped, missed } = self;
-        [given, acked, retried, tries, rejected, report, dropped, missed]
+        let Self { delivered, acked, retried, dead: [tries, rejected, report], dropped, missed } = self;
+        [delivered, acked, retried, tries, rejected, report, dropped, missed]
     }
 
     /// The reverse of [`Self::to_numbers`].
-    pub fn from_numbers([given, acked, retried, tries, rejected, report, dropped, missed]: [u64; 8]) -> Self {
-        Self { given, acked, retried, dead: [tries, rejected, report], dropped, missed }
+    pub fn from_numbers([delivered, acked, retried, tries, rejected, report, dropped, missed]: [u64; 8]) -> Self {
+        Self { delivered, acked, retried, dead: [tries, rejected, report], dropped, missed }
     }
 
     /// The sum of both.
@@ -143,7 +144,7 @@ impl Reason {
 
 /// How a message has failed for good.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Death {
+pub struct FinalFailure {
     /// Why.
     pub reason: Reason,
     /// The last error.
@@ -154,14 +155,14 @@ pub struct Death {
 
 /// Neighbouring open messages that have the same history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Open {
+pub(crate) struct PendingRange {
     pub(crate) offsets: Range<Offset>,
     /// How often they were given.
     pub(crate) tries: u16,
     /// How many tries in a row have ended without an answer.
-    pub(crate) silences: u8,
+    pub(crate) unanswered_tries: u8,
     /// When they were given first.
-    pub(crate) opened_at: Millis,
+    pub(crate) first_delivered_at: Millis,
     /// The number in the ticket that can settle them. 0 = none can. It is not stored.
     pub(crate) serial: u64,
     pub(crate) phase: Phase,
@@ -169,10 +170,10 @@ pub(crate) struct Open {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    Free,
-    /// It is stored as `Free`, without its try: a change of leader is not the fault of the message.
-    Given {
-        member: u64,
+    Available,
+    /// It is stored as `Available`, without its try: a change of leader is not the fault of the message.
+    InFlight {
+        worker: u64,
         until: Millis,
     },
     /// The delay bounds the wait at a leader whose clock is behind.
@@ -181,18 +182,18 @@ pub(crate) enum Phase {
         delay: Millis,
     },
     /// Its copy is made once the write with this number is committed. The number is not stored.
-    Leaving {
-        death: Arc<Death>,
+    DeadLettering {
+        final_failure: Arc<FinalFailure>,
         write: u64,
     },
 }
 
-impl Open {
+impl PendingRange {
     /// After so many silent tries, a message may be the one that kills its readers.
-    pub(crate) const SUSPECT_SILENCES: u8 = 2;
+    pub(crate) const SUSPECT_UNANSWERED_TRIES: u8 = 2;
 
-    pub(crate) fn free(offsets: Range<Offset>, now: Millis) -> Self {
-        Self { offsets, tries: 0, silences: 0, opened_at: now, serial: 0, phase: Phase::Free }
+    pub(crate) fn available(offsets: Range<Offset>, now: Millis) -> Self {
+        Self { offsets, tries: 0, unanswered_tries: 0, first_delivered_at: now, serial: 0, phase: Phase::Available }
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -200,7 +201,7 @@ impl Open {
     }
 
     pub(crate) fn is_suspect(&self) -> bool {
-        self.silences >= Self::SUSPECT_SILENCES
+        self.unanswered_tries >= Self::SUSPECT_UNANSWERED_TRIES
     }
 
     /// Those of its messages that are among `offsets`.
@@ -217,15 +218,15 @@ pub struct Page {
     /// Its first offset, divided by [`PAGE_OFFSETS`].
     pub number: u64,
     /// Ascending. Without any, the page is deleted.
-    pub(crate) open: Vec<Open>,
+    pub(crate) pending: Vec<PendingRange>,
 }
 
 impl Page {
     /// A page in which these ascending offsets are open, without tries.
-    pub fn with_open(number: u64, offsets: impl IntoIterator<Item = Offset>) -> Self {
+    pub fn with_pending(number: u64, offsets: impl IntoIterator<Item = Offset>) -> Self {
         let mut ranges = Vec::new();
         offsets.into_iter().for_each(|offset| push_offset(&mut ranges, offset));
-        Self { number, open: ranges.into_iter().map(|offsets| Open::free(offsets, 0)).collect() }
+        Self { number, pending: ranges.into_iter().map(|offsets| PendingRange::available(offsets, 0)).collect() }
     }
 
     /// The number of the page that has this offset.
@@ -241,7 +242,7 @@ impl Page {
 
     /// The open offsets, ascending.
     pub fn offsets(&self) -> impl Iterator<Item = Offset> {
-        self.open.iter().flat_map(|open| open.offsets.start.get()..open.offsets.end.get()).map(Offset::new)
+        self.pending.iter().flat_map(|pending| pending.offsets.start.get()..pending.offsets.end.get()).map(Offset::new)
     }
 }
 
@@ -265,9 +266,13 @@ pub struct State {
 impl State {
     /// Forgets the offsets from `end` on, because the log no longer has those messages.
     pub fn cut_at(&mut self, end: Offset) {
-        self.head.reach = self.head.reach.min(end);
+        self.head.next_offset = self.head.next_offset.min(end);
         for page in &mut self.pages {
-            page.open = page.open.iter().filter_map(|open| open.within(&(Offset::ZERO..self.head.reach))).collect();
+            page.pending = page
+                .pending
+                .iter()
+                .filter_map(|pending| pending.within(&(Offset::ZERO..self.head.next_offset)))
+                .collect();
         }
     }
 }
@@ -280,13 +285,13 @@ pub struct Progress {
     /// The first offset that is not done.
     pub oldest: Offset,
     /// The messages that members hold.
-    pub given: u64,
+    pub in_flight: u64,
     /// The messages that wait for their delay, or for a member.
     pub waiting: u64,
     /// The messages that wait for their copy.
-    pub leaving: u64,
+    pub dead_lettering: u64,
     /// Since when a message is open: the earliest such time.
-    pub open_since: Option<Millis>,
+    pub pending_since: Option<Millis>,
     /// Why messages are not given or not copied.
     pub trouble: Option<String>,
 }
@@ -294,21 +299,30 @@ pub struct Progress {
 impl Progress {
     /// That of a state without open messages.
     pub fn of(head: Head) -> Self {
-        Self { head, oldest: head.reach, given: 0, waiting: 0, leaving: 0, open_since: None, trouble: None }
+        Self {
+            head,
+            oldest: head.next_offset,
+            in_flight: 0,
+            waiting: 0,
+            dead_lettering: 0,
+            pending_since: None,
+            trouble: None,
+        }
     }
 
     /// The messages that were given and are not done.
-    pub fn open_count(&self) -> u64 {
-        self.given + self.waiting + self.leaving
+    pub fn pending_count(&self) -> u64 {
+        self.in_flight + self.waiting + self.dead_lettering
     }
 
-    pub(crate) fn add(&mut self, open: &Open) {
-        *match open.phase {
-            Phase::Given { .. } => &mut self.given,
-            Phase::Free | Phase::Waiting { .. } => &mut self.waiting,
-            Phase::Leaving { .. } => &mut self.leaving,
-        } += open.count();
-        self.oldest = self.oldest.min(open.offsets.start);
-        self.open_since = Some(self.open_since.map_or(open.opened_at, |since| since.min(open.opened_at)));
+    pub(crate) fn add(&mut self, pending: &PendingRange) {
+        *match pending.phase {
+            Phase::InFlight { .. } => &mut self.in_flight,
+            Phase::Available | Phase::Waiting { .. } => &mut self.waiting,
+            Phase::DeadLettering { .. } => &mut self.dead_lettering,
+        } += pending.count();
+        self.oldest = self.oldest.min(pending.offsets.start);
+        self.pending_since =
+            Some(self.pending_since.map_or(pending.first_delivered_at, |since| since.min(pending.first_delivered_at)));
     }
 }

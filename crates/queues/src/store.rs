@@ -1,7 +1,7 @@
 //! The states in one partition of `__queues`. The leaders of the queues' partitions load and write them.
 //!
-//! The coordinator stores no record without those before it, and a head follows its pages. So `reach` never passes an
-//! open message that no page lists, wherever a write ends.
+//! The coordinator stores no record without those before it, and a head follows its pages. So `next_offset` never
+//! passes an open message that no page lists, wherever a write ends.
 
 mod record;
 #[cfg(test)]
@@ -32,7 +32,7 @@ const STATE_BYTES: u64 = 512;
 const PAGE_BYTES: u64 = 96;
 
 /// The partition of `__queues` that has all states of a queue. So its partitions share their writes.
-pub fn home_of(queue: u64) -> PartitionId {
+pub fn store_partition_of(queue: u64) -> PartitionId {
     PartitionId::new(crc32fast::hash(&queue.to_be_bytes()) % QUEUES.partitions).unwrap_or_default()
 }
 
@@ -43,26 +43,26 @@ pub struct Store {
     /// The newest entry of each slot with its offset, while the log is read.
     replayed: BTreeMap<Slot, (Offset, Entry)>,
     has_damage: bool,
-    states: BTreeMap<StateId, Kept>,
+    states: BTreeMap<StateId, StoredState>,
     slots: Slots,
     holdings: Holdings,
     effects: Effects<()>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct StoredState {
     slot: Slot,
     head: Head,
     owner: Option<Owner>,
-    pages: BTreeMap<u64, KeptPage>,
+    pages: BTreeMap<u64, StoredPage>,
     digest: u32,
 }
 
 #[derive(Debug)]
-struct KeptPage {
+struct StoredPage {
     slot: Slot,
     bytes: Box<[u8]>,
-    has_leaving: bool,
+    has_dead_lettering: bool,
 }
 
 #[derive(Debug, Default)]
@@ -131,7 +131,7 @@ impl Machine for Store {
         // A lost page would make its open messages look done. The queue gives messages again instead.
         for StoredHead { head, floor, digest, .. } in stored_heads {
             if let Some(kept) = self.states.get_mut(&head.id).filter(|kept| self.has_damage && kept.digest != digest) {
-                kept.head = Head { reach: floor.min(head.reach), term: head.term + 1, ..head };
+                kept.head = Head { next_offset: floor.min(head.next_offset), term: head.term + 1, ..head };
                 self.write_head(head.id);
             }
         }
@@ -173,7 +173,7 @@ impl Store {
         };
         let Some(kept) = self.states.get_mut(&head.id).filter(|kept| follows(&kept.head)) else { return false };
         // A seek to an earlier offset deletes pages whose messages are to come again.
-        let goes_back = head.reach < std::mem::replace(&mut kept.head, *head).reach;
+        let goes_back = head.next_offset < std::mem::replace(&mut kept.head, *head).next_offset;
         if goes_back {
             self.write_head(head.id);
         }
@@ -191,11 +191,11 @@ impl Store {
 
     /// The progress of each state of a queue.
     pub fn progress(&self, queue: u64) -> Vec<Progress> {
-        let place = StreamPartition { stream: StreamId::new(0), partition: PartitionId::default() };
-        let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, place }..);
-        let progress = |(_, kept): (_, &Kept)| {
+        let stream_partition = StreamPartition { stream: StreamId::new(0), partition: PartitionId::default() };
+        let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, stream_partition }..);
+        let progress = |(_, kept): (_, &StoredState)| {
             let mut progress = Progress::of(kept.head);
-            kept.pages().for_each(|page| page.open.iter().for_each(|open| progress.add(open)));
+            kept.pages().for_each(|page| page.pending.iter().for_each(|pending| progress.add(pending)));
             progress
         };
         later.take_while(|(id, _)| id.queue == queue).map(progress).collect()
@@ -207,16 +207,19 @@ impl Store {
     }
 
     /// The states in which a message waits for its copy.
-    pub fn with_leaving(&self) -> impl Iterator<Item = StateId> {
-        self.states.iter().filter(|(_, kept)| kept.pages.values().any(|page| page.has_leaving)).map(|(id, _)| *id)
+    pub fn with_dead_lettering(&self) -> impl Iterator<Item = StateId> {
+        self.states
+            .iter()
+            .filter(|(_, kept)| kept.pages.values().any(|page| page.has_dead_lettering))
+            .map(|(id, _)| *id)
     }
 
     /// Deletes a state whose queue or stream is gone.
     pub fn remove(&mut self, id: StateId) {
         for number in Vec::from_iter(self.states.get(&id).iter().flat_map(|kept| kept.pages.keys().copied())) {
-            self.set_page(id, &Page { number, open: Vec::new() }, None);
+            self.set_page(id, &Page { number, pending: Vec::new() }, None);
         }
-        let Some(Kept { slot, owner, .. }) = self.states.remove(&id) else { return };
+        let Some(StoredState { slot, owner, .. }) = self.states.remove(&id) else { return };
         self.holdings.remove(owner.as_ref(), STATE_BYTES);
         self.slots.free.insert(slot);
         self.effects.records.push(record::of_free(slot));
@@ -229,7 +232,7 @@ impl Store {
 
     fn add(&mut self, slot: Slot, head: Head, owner: Option<Owner>) {
         self.holdings.add(owner.as_ref(), STATE_BYTES);
-        self.states.insert(head.id, Kept { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
+        self.states.insert(head.id, StoredState { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
     }
 
     /// Replaces a page, and writes it unless it is `stored_in` a slot already.
@@ -240,7 +243,7 @@ impl Store {
             kept.digest = kept.digest.wrapping_sub(crc32fast::hash(&before.bytes));
             self.holdings.remove(kept.owner.as_ref(), PAGE_BYTES + before.bytes.len() as u64);
         }
-        if page.open.is_empty() {
+        if page.pending.is_empty() {
             self.slots.free.extend(before.as_ref().map(|before| before.slot));
             self.effects.records.extend(before.map(|before| record::of_free(before.slot)));
             return;
@@ -252,19 +255,20 @@ impl Store {
         if stored_in.is_none() && before.is_none_or(|before| before.bytes != bytes) {
             self.effects.records.push(record::of_page(slot, id, &bytes));
         }
-        let has_leaving = page.open.iter().any(|open| matches!(open.phase, Phase::Leaving { .. }));
-        kept.pages.insert(page.number, KeptPage { slot, bytes, has_leaving });
+        let has_dead_lettering =
+            page.pending.iter().any(|pending| matches!(pending.phase, Phase::DeadLettering { .. }));
+        kept.pages.insert(page.number, StoredPage { slot, bytes, has_dead_lettering });
     }
 
     fn write_head(&mut self, id: StateId) {
-        let Some(Kept { slot, head, owner, pages, digest }) = self.states.get(&id) else { return };
-        let floor = pages.keys().next().map_or(head.reach, |number| Page::span(*number).start);
+        let Some(StoredState { slot, head, owner, pages, digest }) = self.states.get(&id) else { return };
+        let floor = pages.keys().next().map_or(head.next_offset, |number| Page::span(*number).start);
         let stored = StoredHead { head: *head, floor, digest: *digest, owner: owner.clone() };
         self.effects.records.push(record::of_head(*slot, &stored));
     }
 }
 
-impl Kept {
+impl StoredState {
     fn pages(&self) -> impl Iterator<Item = Page> {
         self.pages.values().map(|page| Page::decode(&page.bytes).expect("the store has encoded the page"))
     }

@@ -22,7 +22,7 @@ pub struct Ticket {
     /// The id of the queue.
     pub queue: u64,
     /// The partition.
-    pub place: StreamPartition,
+    pub stream_partition: StreamPartition,
     /// The message.
     pub offset: Offset,
     /// Tells this try from all others, also from those under other leaders.
@@ -31,7 +31,7 @@ pub struct Ticket {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { queue, place: StreamPartition { stream, partition }, offset, serial } = self;
+        let Self { queue, stream_partition: StreamPartition { stream, partition }, offset, serial } = self;
         write!(f, "{queue}-{stream}-{partition}-{offset}-{serial}")
     }
 }
@@ -44,8 +44,8 @@ impl FromStr for Ticket {
             let numbers: Vec<u64> = text.splitn(5, '-').map(|number| number.parse().ok()).collect::<Option<_>>()?;
             let [queue, stream, partition, offset, serial] = numbers.try_into().ok()?;
             let partition = PartitionId::new(partition.try_into().ok()?)?;
-            let place = StreamPartition { stream: StreamId::new(stream), partition };
-            Some(Self { queue, place, offset: Offset::new(offset), serial })
+            let stream_partition = StreamPartition { stream: StreamId::new(stream), partition };
+            Some(Self { queue, stream_partition, offset: Offset::new(offset), serial })
         };
         let shown = text[..text.floor_char_boundary(100)].escape_debug();
         read()
@@ -114,7 +114,7 @@ impl Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settlement {
     /// The partition.
-    pub place: StreamPartition,
+    pub stream_partition: StreamPartition,
     /// The messages.
     pub offsets: Range<Offset>,
     /// See [`Ticket::serial`].
@@ -125,8 +125,8 @@ pub struct Settlement {
 
 impl Settlement {
     /// The verdict for one message.
-    pub fn of(Ticket { place, offset, serial, .. }: Ticket, verdict: Verdict) -> Self {
-        Self { place, offsets: offset..offset.next(), serial, verdict }
+    pub fn of(Ticket { stream_partition, offset, serial, .. }: Ticket, verdict: Verdict) -> Self {
+        Self { stream_partition, offsets: offset..offset.next(), serial, verdict }
     }
 }
 

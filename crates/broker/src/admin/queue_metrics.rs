@@ -5,16 +5,16 @@ use liftbridge_partition::as_gauge;
 use liftbridge_queues::Reason;
 use metrics::{Label, Unit};
 
-use crate::queue_state::LedQueues;
-use crate::reports::QueueLoad;
+use crate::queue_state::ActiveQueues;
+use crate::reports::QueueMetrics;
 
 const BACKLOG: &str = "liftbridge_queue_backlog";
-const OPEN: &str = "liftbridge_queue_open";
-const LEAVING: &str = "liftbridge_queue_leaving";
+const PENDING: &str = "liftbridge_queue_open";
+const DEAD_LETTERING: &str = "liftbridge_queue_leaving";
 const BLOCKED: &str = "liftbridge_queue_blocked";
 const COPIES_STUCK: &str = "liftbridge_queue_copies_stuck";
-const OLDEST_OPEN: &str = "liftbridge_queue_oldest_open_seconds";
-const GIVEN: &str = "liftbridge_queue_given_total";
+const OLDEST_PENDING: &str = "liftbridge_queue_oldest_open_seconds";
+const DELIVERED: &str = "liftbridge_queue_given_total";
 const ACKED: &str = "liftbridge_queue_acked_total";
 const RETRIED: &str = "liftbridge_queue_retried_total";
 const DEAD: &str = "liftbridge_queue_dead_total";
@@ -22,22 +22,27 @@ const DROPPED: &str = "liftbridge_queue_dropped_total";
 const MISSED: &str = "liftbridge_queue_missed_total";
 
 /// The most pairs of a queue and a stream that a scrape shows. Clients choose the names of queues.
-const LOADS_MAX: usize = 5000;
+const QUEUE_STREAMS_MAX: usize = 5000;
 
 /// Shows queues to the recorder of one scrape.
-pub(super) fn show_queues(loads: &[QueueLoad]) {
+pub(super) fn show_queues(loads: &[QueueMetrics]) {
     describe();
-    for QueueLoad { queue, stream, backlog, open, leaving, open_for, totals, is_blocked } in
-        loads.iter().take(LOADS_MAX)
+    for QueueMetrics { queue, stream, backlog, pending, dead_lettering, pending_for, totals, is_blocked } in
+        loads.iter().take(QUEUE_STREAMS_MAX)
     {
         let labels = vec![Label::new("queue", queue.to_string()), Label::new("stream", stream.to_string())];
         let blocked = is_blocked.map(u64::from);
-        for (name, count) in [(BACKLOG, *backlog), (OPEN, Some(*open)), (LEAVING, Some(*leaving)), (BLOCKED, blocked)] {
+        for (name, count) in [
+            (BACKLOG, *backlog),
+            (PENDING, Some(*pending)),
+            (DEAD_LETTERING, Some(*dead_lettering)),
+            (BLOCKED, blocked),
+        ] {
             count.inspect(|count| metrics::gauge!(name, labels.clone()).set(as_gauge(*count)));
         }
-        metrics::gauge!(OLDEST_OPEN, labels.clone()).set(open_for.as_secs_f64());
-        let counts = [totals.given, totals.acked, totals.retried, totals.dropped, totals.missed];
-        for (name, count) in [GIVEN, ACKED, RETRIED, DROPPED, MISSED].into_iter().zip(counts) {
+        metrics::gauge!(OLDEST_PENDING, labels.clone()).set(pending_for.as_secs_f64());
+        let counts = [totals.delivered, totals.acked, totals.retried, totals.dropped, totals.missed];
+        for (name, count) in [DELIVERED, ACKED, RETRIED, DROPPED, MISSED].into_iter().zip(counts) {
             metrics::counter!(name, labels.clone()).absolute(count);
         }
         for (reason, count) in Reason::ALL.into_iter().zip(totals.dead) {
@@ -47,8 +52,8 @@ pub(super) fn show_queues(loads: &[QueueLoad]) {
 }
 
 /// Only a leader of its partitions knows that copies of a queue fail.
-pub(super) fn show_stuck_copies(queues: &LedQueues) {
-    for queue in queues.loaded().iter().take(LOADS_MAX) {
+pub(super) fn show_stuck_copies(queues: &ActiveQueues) {
+    for queue in queues.loaded().iter().take(QUEUE_STREAMS_MAX) {
         metrics::gauge!(COPIES_STUCK, "queue" => queue.name()).set(u8::from(queue.is_stuck()));
     }
 }
@@ -56,11 +61,15 @@ pub(super) fn show_stuck_copies(queues: &LedQueues) {
 fn describe() {
     metrics::describe_gauge!(COPIES_STUCK, "1 if retries or dead letters of the queue have failed here for a minute.");
     metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never given, by queue and stream.");
-    metrics::describe_gauge!(OPEN, Unit::Count, "Messages that a queue has given and that are not done.");
-    metrics::describe_gauge!(LEAVING, Unit::Count, "Open messages that wait for their copy in the dead letter stream.");
+    metrics::describe_gauge!(PENDING, Unit::Count, "Messages that a queue has given and that are not done.");
+    metrics::describe_gauge!(
+        DEAD_LETTERING,
+        Unit::Count,
+        "Open messages that wait for their copy in the dead letter stream."
+    );
     metrics::describe_gauge!(BLOCKED, "1 if the owner of the queue lacks a right for its retries or dead letters.");
-    metrics::describe_gauge!(OLDEST_OPEN, Unit::Seconds, "For how long the oldest open message has been open.");
-    metrics::describe_counter!(GIVEN, Unit::Count, "Messages given to members, with each try.");
+    metrics::describe_gauge!(OLDEST_PENDING, Unit::Seconds, "For how long the oldest open message has been open.");
+    metrics::describe_counter!(DELIVERED, Unit::Count, "Messages given to members, with each try.");
     metrics::describe_counter!(ACKED, Unit::Count, "Messages that members have acknowledged.");
     metrics::describe_counter!(RETRIED, Unit::Count, "Tries that have failed, and were not the last.");
     metrics::describe_counter!(DEAD, Unit::Count, "Dead letters, by reason: tries, rejected or report.");

@@ -151,7 +151,7 @@ impl LinkCalls<'_> {
         queues.retain(|it| !it.settings().reports && it.streams.keys().any(|name| streams.contains(name.as_str())));
         for queue in queues {
             let described = self.broker.queues().describe(&Authorized::internal(()), queue).await;
-            let crate::queues::DescribedQueue { queue, members, partitions, .. } =
+            let crate::queues::DescribedQueue { queue, workers, partitions, .. } =
                 described.map_err(LinkError::unavailable)?;
             let by_stream = partitions.chunk_by(|one, next| one.stream == next.stream);
             all.extend(by_stream.filter(|own| streams.contains(own[0].stream.as_str())).map(|own| {
@@ -161,11 +161,13 @@ impl LinkCalls<'_> {
                     stream: own[0].stream.to_string(),
                     offsets: own
                         .iter()
-                        .map(|it| (it.progress.head.id.place.partition.get(), kafka_offset(it.progress.oldest)))
+                        .map(|it| {
+                            (it.progress.head.id.stream_partition.partition.get(), kafka_offset(it.progress.oldest))
+                        })
                         .collect(),
                     texts: BTreeMap::new(),
-                    is_own: own.iter().any(|it| it.progress.head.totals.given > 0),
-                    has_members: !members.is_empty(),
+                    is_own: own.iter().any(|it| it.progress.head.totals.delivered > 0),
+                    has_members: !workers.is_empty(),
                     queue: QueueFacts {
                         settings: queue.texts().clone(),
                         is_share_group: queue.is_share_group,

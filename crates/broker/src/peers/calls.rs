@@ -12,7 +12,7 @@ use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChanges};
 use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
 use liftbridge_queues::{
-    AskProgress, ChangePartition, Changed, Handout, HandoutOutcome, LedProgress, QueueError, SettleTickets,
+    AskProgress, ChangePartition, Delivery, LeaderProgress, PartitionChanged, QueueError, RangeResult, SettleTickets,
     StoreAnswer, StoreCall, Take,
 };
 use liftbridge_transactions::{
@@ -228,10 +228,10 @@ calls! {
     Prepare(Prepare) -> Result<bool, TransactionError>, |_| COMMITS;
     WriteMarkers(WriteMarkers) -> Vec<Participant>, |_| COMMITS;
     QueueStore(StoreCall) -> Result<StoreAnswer, QueueError>, |_| COMMITS;
-    Take(Take) -> Result<Vec<Handout>, QueueError>, |call| call.wait + COMMITS;
-    Settle(SettleTickets) -> Vec<HandoutOutcome>, |_| COMMITS + MOMENT;
-    QueueProgress(AskProgress) -> LedProgress, |_| SURVEY;
+    Take(Take) -> Result<Vec<Delivery>, QueueError>, |call| call.wait + COMMITS;
+    Settle(SettleTickets) -> Vec<RangeResult>, |_| COMMITS + MOMENT;
+    QueueProgress(AskProgress) -> LeaderProgress, |_| SURVEY;
     // The partition is loaded, its messages are read, and then the change is committed.
-    ChangeQueuePartition(ChangePartition) -> Result<Changed, QueueError>, |_| Duration::from_secs(20);
+    ChangeQueuePartition(ChangePartition) -> Result<PartitionChanged, QueueError>, |_| Duration::from_secs(20);
     Links(AskLinks) -> Option<Bytes>, |_| SURVEY;
 }

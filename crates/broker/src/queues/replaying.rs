@@ -10,14 +10,14 @@ use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Isolation, PartitionRoute, StartPosition};
 use liftbridge_queues::{
-    DeadLetter, Head, Original, PartitionChange, QueueError, Reason, Replays, RetryMark, State, StateId, StoreAction,
-    StreamPartition, retry_stream, revived,
+    DeadLetter, Head, OriginalMessage, PartitionChange, QueueError, Reason, ReplayState, RetryHeaders, State, StateId,
+    StoreAction, StreamPartition, copy_for_replay, retry_stream,
 };
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
 
 use super::named_streams;
 use super::owners::OnBehalf;
-use super::targets::{CopyError, Destination, PendingCopy, Schemas};
+use super::targets::{CopyError, Destination, PendingCopy, SchemaValidation};
 use crate::access_follower::Principal;
 use crate::broker::QueueCalls;
 use crate::requests::{Fetch, FetchGoal, Fetched};
@@ -74,7 +74,7 @@ pub struct DeadLetterCursor {
 
 /// One dead letter.
 #[derive(Clone, Debug)]
-pub struct FoundLetter {
+pub struct StoredDeadLetter {
     /// Its partition.
     pub route: Arc<PartitionRoute>,
     /// It as a message.
@@ -89,7 +89,7 @@ pub struct FoundLetter {
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetters {
     /// The letters that count. After a replay: those whose original is gone, and that were not published.
-    pub letters: Vec<FoundLetter>,
+    pub letters: Vec<StoredDeadLetter>,
     /// How many were given to the queue again.
     pub replayed_count: u64,
     /// How many were published again.
@@ -100,7 +100,7 @@ pub struct DeadLetters {
 
 /// One read of the dead letter stream.
 struct Scan {
-    replays: Replays,
+    replays: ReplayState,
     span: std::ops::Range<Offset>,
     /// The letters of the queue in `span` that wait for a replay, whether they count or not.
     waiting: BTreeSet<Offset>,
@@ -132,7 +132,7 @@ impl QueueCalls<'_> {
         let gone = if queue.settings().reports {
             self.retry(&on_behalf, queue, &letters).await?
         } else {
-            self.reopen(queue, &letters).await?
+            self.redeliver(queue, &letters).await?
         };
         // A queue with reports needs no originals, so it leaves a letter for other reasons than a lost one.
         let publishes = publishes && !queue.settings().reports;
@@ -144,13 +144,14 @@ impl QueueCalls<'_> {
                 _ if !gone.contains(&offset) => found.replayed_count += 1,
                 Some(stream) => {
                     let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
-                    let copy = revived(&letter.record, &self.copy_id(queue, &letter));
+                    let copy = copy_for_replay(&letter.record, &self.copy_id(queue, &letter));
                     // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
-                    let destination = Destination { stream: &origin.stream, partition, schemas: Schemas::Checked };
+                    let destination =
+                        Destination { stream: &origin.stream, partition, schemas: SchemaValidation::Checked };
                     match self.publish_copy(&on_behalf, destination, copy).await {
                         Ok(copy) => copies.push(copy),
                         // It stays, and must not hold up the others.
-                        Err(CopyError::Misfit(_)) => {
+                        Err(CopyError::SchemaMismatch(_)) => {
                             found.letters.push(letter);
                             continue;
                         }
@@ -166,7 +167,7 @@ impl QueueCalls<'_> {
             waiting.remove(&offset);
         }
         try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
-        replays.note(&span, &waiting);
+        replays.set_waiting(&span, &waiting);
         let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
         if saved.states.is_empty() {
             Err(QueueError::unavailable("another replay of the queue is running"))
@@ -176,32 +177,32 @@ impl QueueCalls<'_> {
     }
 
     /// A repeated call gives the same id. A letter that is replayed on purpose once more gets another one.
-    fn copy_id(self, queue: &Queue, FoundLetter { route, record, is_replayed, .. }: &FoundLetter) -> String {
+    fn copy_id(self, queue: &Queue, StoredDeadLetter { route, record, is_replayed, .. }: &StoredDeadLetter) -> String {
         let time = if *is_replayed { self.node.replicas.clock.now() } else { record.time };
         format!("{}.replay.{}.{}.{}", queue.id, route.partition, record.offset, time.as_nanos())
     }
 
     /// Opens the originals. Returns the offsets of the letters whose original is gone.
-    async fn reopen(self, queue: &Queue, letters: &[FoundLetter]) -> Result<BTreeSet<Offset>, QueueError> {
+    async fn redeliver(self, queue: &Queue, letters: &[StoredDeadLetter]) -> Result<BTreeSet<Offset>, QueueError> {
         let (mut gone, mut by_place) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
-        for FoundLetter { record, letter: DeadLetter { origin, .. }, .. } in letters {
+        for StoredDeadLetter { record, letter: DeadLetter { origin, .. }, .. } in letters {
             let stream =
                 self.node.replicas.streams.get(&origin.stream).filter(|it| queue.streams.contains_key(&it.name));
             match stream.filter(|stream| stream.partition(origin.partition).is_some()) {
                 Some(stream) => {
                     let own =
                         by_place.entry(StreamPartition { stream: stream.id, partition: origin.partition }).or_default();
-                    own.push((record.offset, Original { offset: origin.offset, time: origin.time }));
+                    own.push((record.offset, OriginalMessage { offset: origin.offset, time: origin.time }));
                 }
                 None => drop(gone.insert(record.offset)),
             }
         }
-        let reopen = |(place, own): (StreamPartition, Vec<(Offset, Original)>)| async move {
-            let change = PartitionChange::Reopen(own.iter().map(|(_, original)| *original).collect());
-            let missing = BTreeSet::from_iter(self.change_partition(queue, place, change).await?.gone);
+        let redeliver = |(stream_partition, own): (StreamPartition, Vec<(Offset, OriginalMessage)>)| async move {
+            let change = PartitionChange::Redeliver(own.iter().map(|(_, original)| *original).collect());
+            let missing = BTreeSet::from_iter(self.change_partition(queue, stream_partition, change).await?.gone);
             Ok::<_, QueueError>(own.into_iter().filter(move |(_, it)| missing.contains(it)).map(|(letter, _)| letter))
         };
-        gone.extend(try_join_all(by_place.into_iter().map(reopen)).await?.into_iter().flatten());
+        gone.extend(try_join_all(by_place.into_iter().map(redeliver)).await?.into_iter().flatten());
         Ok(gone)
     }
 
@@ -211,17 +212,17 @@ impl QueueCalls<'_> {
         self,
         on_behalf: &OnBehalf,
         queue: &Queue,
-        letters: &[FoundLetter],
+        letters: &[StoredDeadLetter],
     ) -> Result<BTreeSet<Offset>, QueueError> {
         let (target, mut copies) = (retry_stream(queue.name.as_str()), Vec::new());
         let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
         let mut left = BTreeSet::from_iter(wrong.iter().map(|found| found.record.offset));
         for found in right {
-            let copy = RetryMark { origin: found.letter.origin.clone(), tries: 1 }
+            let copy = RetryHeaders { origin: found.letter.origin.clone(), tries: 1 }
                 .copy_of(&found.record, &self.copy_id(queue, found));
             match self.copy_to(on_behalf, queue, &target, copy).await {
                 Ok(copy) => copies.push(copy),
-                Err(CopyError::Misfit(_)) => drop(left.insert(found.record.offset)),
+                Err(CopyError::SchemaMismatch(_)) => drop(left.insert(found.record.offset)),
                 Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
             }
         }
@@ -244,7 +245,7 @@ impl QueueCalls<'_> {
             self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, action).await?;
         let mut start = from.offset.max(filter.offset.unwrap_or_default());
         // A replay notes each letter that it passes.
-        start = if action == StoreAction::Load { start.min(replays.reach()) } else { start };
+        start = if action == StoreAction::Load { start.min(replays.next_offset()) } else { start };
         start = if filter.with_replayed { start } else { replays.next_waiting(start) };
         let is_wanted = filter.partition.is_none_or(|wanted| wanted == from.partition.to_wire());
         let Fetched { records, next, high_watermark, .. } =
@@ -257,7 +258,12 @@ impl QueueCalls<'_> {
             let is_replayed = replays.next_waiting(record.offset) != record.offset;
             waiting.extend((!is_replayed).then_some(record.offset));
             if filter.passes(&record, &letter) && (filter.with_replayed || !is_replayed) {
-                found.letters.push(FoundLetter { route: Arc::clone(partition.route()), record, letter, is_replayed });
+                found.letters.push(StoredDeadLetter {
+                    route: Arc::clone(partition.route()),
+                    record,
+                    letter,
+                    is_replayed,
+                });
             }
         }
         let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
@@ -268,14 +274,19 @@ impl QueueCalls<'_> {
         Ok(Scan { replays, span, waiting, found })
     }
 
-    async fn replays(self, queue: &Queue, place: StreamPartition, action: StoreAction) -> Result<Replays, QueueError> {
-        let id = StateId { queue: queue.id, generation: StateId::REPLAYS, place };
+    async fn replays(
+        self,
+        queue: &Queue,
+        stream_partition: StreamPartition,
+        action: StoreAction,
+    ) -> Result<ReplayState, QueueError> {
+        let id = StateId { queue: queue.id, generation: StateId::REPLAYS, stream_partition };
         let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
         let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;
         if answer.is_full && action == StoreAction::Load {
             return Err(QueueError::Full("the memory for queues is full: see `limits.queues.bytes`".to_owned()));
         }
-        Ok(Replays::new(answer.states.pop().unwrap_or(new)))
+        Ok(ReplayState::new(answer.states.pop().unwrap_or(new)))
     }
 
     async fn read_letters(

@@ -13,72 +13,72 @@ use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::StartPosition;
 use liftbridge_queues::{
-    DeadLetter, Handout, Interest, Origin, Reason, Report, RetryMark, Settlement, Verdict, Want, retry_delay,
-    retry_stream,
+    Assignment, DeadLetter, Delivery, Origin, Reason, Report, RetryHeaders, Settlement, TakeLimits, Verdict,
+    retry_delay, retry_stream,
 };
 use liftbridge_types::{Offset, PartitionId};
 
-use super::copying::FAILURE_PAUSE;
-use super::member::QueueMember;
+use super::dead_lettering::FAILURE_PAUSE;
 use super::named_streams;
 use super::targets::{CopyError, PendingCopy};
+use super::worker::QueueWorker;
 use crate::broker::QueueCalls;
-use crate::queue_state::{LedQueue, Work, isolation_of};
+use crate::queue_state::{ActiveQueue, QueueTask, isolation_of};
 use crate::requests::{Fetch, FetchGoal};
 
 /// So many reports are taken together, and so many of their copies wait for their commits at once.
-const WANT: Want = Want { count: 256, bytes: 1024 * 1024, takes_whole_batches: false };
+const TAKE_LIMITS: TakeLimits = TakeLimits { count: 256, bytes: 1024 * 1024, takes_whole_batches: false };
 const AT_ONCE: usize = 32;
 /// A new leader may not know yet that a message is committed. After this time, a report about it is wrong.
-const COMMIT_DOUBT: Duration = Duration::from_secs(10);
+const COMMIT_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause while a message is on its way from the archive, or may not be committed yet.
 const READ_PAUSE: Duration = Duration::from_millis(250);
 
 /// Why a report is not done.
-enum Unhandled {
+enum ReportError {
     /// It has to wait this long.
-    Waits(Duration),
+    Delayed(Duration),
     /// It has to wait, and operators have to know why.
-    Fails(String),
+    Blocked(String),
     /// It is wrong, and becomes a dead letter.
-    Wrong(String),
+    Invalid(String),
 }
 
-impl From<CopyError> for Unhandled {
+impl From<CopyError> for ReportError {
     fn from(error: CopyError) -> Self {
-        Self::Fails(error.to_string())
+        Self::Blocked(error.to_string())
     }
 }
 
 /// A report that is done once its copy is committed.
-struct Handled {
+struct HandledReport {
     /// `None` if the message is dropped.
     copy: Option<PendingCopy>,
     /// Why the message has failed for good. `None` if it is retried.
-    death: Option<Reason>,
+    final_failure: Option<Reason>,
 }
 
-impl Handled {
-    async fn committed(self) -> Result<Option<Reason>, Unhandled> {
+impl HandledReport {
+    async fn committed(self) -> Result<Option<Reason>, ReportError> {
         if let Some(copy) = self.copy {
             copy.committed().await?;
         }
-        Ok(self.death)
+        Ok(self.final_failure)
     }
 }
 
 impl QueueCalls<'_> {
-    pub(super) async fn handle_reports(self, led: &Arc<LedQueue>) -> Infallible {
+    pub(super) async fn handle_reports(self, led: &Arc<ActiveQueue>) -> Infallible {
         if !led.change(|it| it.queue.settings().reports) {
             return std::future::pending().await;
         }
-        let member = QueueMember::new(Arc::clone(led), "the server".to_owned(), Interest::StreamsAt(u64::MAX), true);
+        let member = QueueWorker::new(Arc::clone(led), "the server".to_owned(), Assignment::StreamsAt(u64::MAX), true);
         // This member ends only with the task.
-        while let Ok(handouts) = member.take(WANT, FAILURE_PAUSE * 2).await {
+        while let Ok(deliveries) = member.take(TAKE_LIMITS, FAILURE_PAUSE * 2).await {
             let mut troubles = Vec::new();
             let mut settling = FuturesOrdered::new();
-            for handout in &handouts {
-                for report in handout.batch.records().flatten() {
+            for delivery in &deliveries {
+                for report in delivery.batch.records().flatten() {
                     // One at a time, so that each copy waits for the quota that the one before it has used.
                     let queue = member.queue();
                     let mut handling = pin!(self.handle(&queue, &report));
@@ -89,79 +89,87 @@ impl QueueCalls<'_> {
                             handled = &mut handling, if settling.len() < AT_ONCE => break handled,
                         }
                     };
-                    settling.push_back(Self::settle_report(led, handout, report.offset, handled));
+                    settling.push_back(Self::settle_report(led, delivery, report.offset, handled));
                     tokio::task::consume_budget().await;
                 }
             }
             troubles.extend(settling.collect::<Vec<_>>().await);
-            led.change(|it| it.note(Work::Reports, troubles.into_iter().flatten().next()));
+            led.change(|it| it.set_trouble(QueueTask::Reports, troubles.into_iter().flatten().next()));
         }
         std::future::pending().await
     }
 
     /// Returns a trouble for operators.
     async fn settle_report(
-        led: &LedQueue,
-        handout: &Handout,
+        led: &ActiveQueue,
+        delivery: &Delivery,
         offset: Offset,
-        handled: Result<Handled, Unhandled>,
+        handled: Result<HandledReport, ReportError>,
     ) -> Option<String> {
         let later = |delay| Verdict::Retry { error: String::new(), delay: Some(delay) };
         let handled = async { handled?.committed().await }.await;
         let verdict = match &handled {
             Ok(_) => Verdict::Ack,
-            Err(Unhandled::Waits(delay)) => later(*delay),
-            Err(Unhandled::Fails(_)) => later(FAILURE_PAUSE),
-            Err(Unhandled::Wrong(error)) => Verdict::Reject { error: error.clone(), reason: Reason::Report },
+            Err(ReportError::Delayed(delay)) => later(*delay),
+            Err(ReportError::Blocked(_)) => later(FAILURE_PAUSE),
+            Err(ReportError::Invalid(error)) => Verdict::Reject { error: error.clone(), reason: Reason::Report },
         };
-        let place = handout.place;
+        let stream_partition = delivery.stream_partition;
         let offsets = offset..offset.next();
         led.change(|it| {
-            let counts =
-                it.dispatcher.settle(&Settlement { place, offsets, serial: handout.serial, verdict }).over.is_empty();
+            let counts = it
+                .dispatcher
+                .settle(&Settlement { stream_partition, offsets, serial: delivery.serial, verdict })
+                .expired
+                .is_empty();
             if let Some(Some(reason)) = handled.as_ref().ok().filter(|_| counts) {
-                it.dispatcher.count_death(place, *reason);
+                it.dispatcher.count_final_failure(stream_partition, *reason);
             }
         });
-        if let Err(Unhandled::Fails(trouble)) = handled { Some(trouble) } else { None }
+        if let Err(ReportError::Blocked(trouble)) = handled { Some(trouble) } else { None }
     }
 
-    async fn handle(self, queue: &Queue, record: &Record) -> Result<Handled, Unhandled> {
-        let (report, settings) = (Report::parse(&record.value).map_err(Unhandled::Wrong)?, queue.settings());
+    async fn handle(self, queue: &Queue, record: &Record) -> Result<HandledReport, ReportError> {
+        let (report, settings) = (Report::parse(&record.value).map_err(ReportError::Invalid)?, queue.settings());
         let (retries, age) = (retry_stream(queue.name.as_str()), self.node.replicas.clock.now().since(record.time));
         if !named_streams(queue).any(|stream| stream == report.stream) && report.stream != retries {
             let shown = report.stream[..report.stream.floor_char_boundary(200)].escape_debug();
-            return Err(Unhandled::Wrong(format!("`{shown}` is no stream of the queue")));
+            return Err(ReportError::Invalid(format!("`{shown}` is no stream of the queue")));
         }
-        let on_behalf = self.admit_copy(queue, &report.stream).await.map_err(Unhandled::Fails)?;
+        let on_behalf = self.admit_copy(queue, &report.stream).await.map_err(ReportError::Blocked)?;
         let (reported, message) = self.reported(queue, &report, age).await?;
         // Two reports about one message give one copy. After a loss, another message may have the same offset.
         let Origin { stream_id, partition, offset, time, .. } = &reported;
         let id = format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, time.as_nanos());
-        let RetryMark { origin, tries } = RetryMark::of(&message)
+        let RetryHeaders { origin, tries } = RetryHeaders::of(&message)
             .filter(|_| report.stream == retries)
-            .unwrap_or(RetryMark { origin: reported, tries: 1 });
+            .unwrap_or(RetryHeaders { origin: reported, tries: 1 });
         if !report.is_final && tries < settings.tries {
             let delay = retry_delay(settings, tries, origin.offset);
             if age < delay {
-                return Err(Unhandled::Waits(delay - age));
+                return Err(ReportError::Delayed(delay - age));
             }
-            let copy = RetryMark { origin, tries: tries + 1 }.copy_of(&message, &id);
-            return Ok(Handled { copy: Some(self.copy_to(&on_behalf, queue, &retries, copy).await?), death: None });
+            let copy = RetryHeaders { origin, tries: tries + 1 }.copy_of(&message, &id);
+            return Ok(HandledReport {
+                copy: Some(self.copy_to(&on_behalf, queue, &retries, copy).await?),
+                final_failure: None,
+            });
         }
         let reason = if report.is_final { Reason::Rejected } else { Reason::Tries };
-        let Some(target) = &settings.dead_letter else { return Ok(Handled { copy: None, death: Some(reason) }) };
+        let Some(target) = &settings.dead_letter else {
+            return Ok(HandledReport { copy: None, final_failure: Some(reason) });
+        };
         let letter =
             DeadLetter { queue: queue.name.to_string(), origin, tries, reason, error: report.error, has_body: true };
         let copy = self.copy_to(&on_behalf, queue, target.as_str(), letter.copy_of(&message, &id)).await?;
-        Ok(Handled { copy: Some(copy), death: Some(reason) })
+        Ok(HandledReport { copy: Some(copy), final_failure: Some(reason) })
     }
 
     /// The message that a report of this age names, and its place.
-    async fn reported(self, queue: &Queue, report: &Report, age: Duration) -> Result<(Origin, Record), Unhandled> {
+    async fn reported(self, queue: &Queue, report: &Report, age: Duration) -> Result<(Origin, Record), ReportError> {
         let Report { stream: name, partition, offset, .. } = report;
         let missing =
-            || Unhandled::Wrong(format!("`{name}` has no message at offset {offset} of partition {partition}"));
+            || ReportError::Invalid(format!("`{name}` has no message at offset {offset} of partition {partition}"));
         let stream = self.node.replicas.streams.get(name).ok_or_else(missing)?;
         let partition =
             PartitionId::new(*partition).filter(|id| stream.partition(*id).is_some()).ok_or_else(missing)?;
@@ -171,12 +179,14 @@ impl QueueCalls<'_> {
         let fetch =
             Fetch { stream: stream.name.clone(), stream_id, partition, start, isolation, goal: FetchGoal::Few(1) };
         let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
-        let fetched = fetched.map_err(|error| Unhandled::Fails(format!("`{name}` cannot be read: {error}")))?;
+        let fetched = fetched.map_err(|error| ReportError::Blocked(format!("`{name}` cannot be read: {error}")))?;
         match fetched.records.into_iter().find(|record| record.offset == offset) {
             Some(it) => Ok((Origin { stream: name.clone(), stream_id, partition, offset, time: it.time }, it)),
-            None if fetched.is_damaged => Err(Unhandled::Fails(format!("offset {offset} of `{name}` is damaged"))),
-            None if fetched.next > offset || offset >= fetched.high_watermark && age >= COMMIT_DOUBT => Err(missing()),
-            None => Err(Unhandled::Waits(READ_PAUSE)),
+            None if fetched.is_damaged => Err(ReportError::Blocked(format!("offset {offset} of `{name}` is damaged"))),
+            None if fetched.next > offset || offset >= fetched.high_watermark && age >= COMMIT_VISIBILITY_TIMEOUT => {
+                Err(missing())
+            }
+            None => Err(ReportError::Delayed(READ_PAUSE)),
         }
     }
 }

@@ -8,13 +8,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Isolation, StartPosition};
-use liftbridge_queues::{ChangePartition, Changed, Original, PartitionChange, QueueError, StreamPartition};
+use liftbridge_queues::{
+    ChangePartition, OriginalMessage, PartitionChange, PartitionChanged, QueueError, StreamPartition,
+};
 use liftbridge_types::{Offset, PartitionId, QueueStart};
 use tokio::time::{Instant, sleep};
 
-use super::member::COMMIT_TIMEOUT;
+use super::worker::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
-use crate::queue_state::{Led, Source, Work};
+use crate::queue_state::{PartitionReader, QueueInner, QueueTask};
 use crate::reports::CommittedOffsets;
 use crate::requests::{Fetch, FetchGoal};
 use crate::streams::LocalStream;
@@ -105,35 +107,40 @@ impl QueueCalls<'_> {
     /// See [`QueueError`]. Some partitions may have moved, and the request can be repeated.
     pub async fn seek(self, request: Authorized<SeekQueue>) -> Result<(), QueueError> {
         let SeekQueue { queue, stream, partition, to } = request.into_request();
-        super::member::check_takes_members(&queue)?;
+        super::worker::check_accepts_workers(&queue)?;
         let mut chosen = self.partitions_of(&queue);
         chosen.retain(|it| stream.as_ref().is_none_or(|name| name == it.stream.name.as_str()));
-        chosen.retain(|it| partition.is_none_or(|number| number == it.id.place.partition.to_wire()));
+        chosen.retain(|it| partition.is_none_or(|number| number == it.id.stream_partition.partition.to_wire()));
         if chosen.is_empty() {
             return Err(QueueError::Invalid("the queue has no such stream or partition".to_owned()));
         }
-        self.check_no_members(&queue).await?;
+        self.check_no_workers(&queue).await?;
         let mut moves = Vec::new();
         for own in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
-            let places = own.iter().map(|queued| queued.id.place);
+            let stream_partitions = own.iter().map(|queued| queued.id.stream_partition);
             match &to {
                 SeekTo::Start(start) => {
-                    let partitions = Vec::from_iter(places.clone().map(|place| place.partition));
+                    let partitions =
+                        Vec::from_iter(stream_partitions.clone().map(|stream_partition| stream_partition.partition));
                     let stream = &own[0].stream;
                     let offsets = match start {
                         // The queue may have passed an open transaction, and a move to the end never goes back.
                         QueueStart::New => self.offsets_of(stream, &partitions, |log| log.high_watermark).await?,
                         _ => self.offsets_at(stream, &partitions, *start).await?,
                     };
-                    moves.extend(places.zip(offsets));
+                    moves.extend(stream_partitions.zip(offsets));
                 }
-                SeekTo::Offset(offset) => moves.extend(places.map(|place| (place, *offset))),
-                SeekTo::Offsets(offsets) => {
-                    moves.extend(places.filter_map(|place| Some((place, *offsets.get(&place)?))))
+                SeekTo::Offset(offset) => {
+                    moves.extend(stream_partitions.map(|stream_partition| (stream_partition, *offset)))
                 }
+                SeekTo::Offsets(offsets) => moves.extend(
+                    stream_partitions
+                        .filter_map(|stream_partition| Some((stream_partition, *offsets.get(&stream_partition)?))),
+                ),
             }
         }
-        let seek = |(place, offset)| self.change_partition(&queue, place, PartitionChange::Seek(offset));
+        let seek =
+            |(stream_partition, offset)| self.change_partition(&queue, stream_partition, PartitionChange::Seek(offset));
         stream::iter(Vec::from_iter(moves.into_iter().map(seek))).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await
     }
 
@@ -141,9 +148,9 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When one of them has a member, or does not answer.
-    pub async fn check_no_members(self, queue: &Queue) -> Result<(), QueueError> {
-        let has_none = |answer: Result<liftbridge_queues::LedProgress, _>| {
-            answer?.members.is_empty().then_some(()).ok_or(QueueError::HasMembers)
+    pub async fn check_no_workers(self, queue: &Queue) -> Result<(), QueueError> {
+        let has_none = |answer: Result<liftbridge_queues::LeaderProgress, _>| {
+            answer?.workers.is_empty().then_some(()).ok_or(QueueError::HasWorkers)
         };
         self.ask_leaders(queue).await.into_iter().try_for_each(has_none)
     }
@@ -151,32 +158,39 @@ impl QueueCalls<'_> {
     pub(super) async fn change_partition(
         self,
         queue: &Queue,
-        place: StreamPartition,
+        stream_partition: StreamPartition,
         change: PartitionChange,
-    ) -> Result<Changed, QueueError> {
-        let call = ChangePartition { queue: queue.id, version: queue.version, place, change };
-        self.node.member.ask(&self.leader_of(place)?, call).await.map_err(QueueError::unavailable)?
+    ) -> Result<PartitionChanged, QueueError> {
+        let call = ChangePartition { queue: queue.id, version: queue.version, stream_partition, change };
+        self.node.member.ask(&self.leader_of(stream_partition)?, call).await.map_err(QueueError::unavailable)?
     }
 
-    pub(crate) async fn change_partition_here(self, call: ChangePartition) -> Result<Changed, QueueError> {
-        let (ChangePartition { queue, version, place, change }, end) = (call, Instant::now() + LEADER_TIMEOUT);
-        let led = self.led(&self.known_elsewhere(queue, version).await?);
-        let loaded = |it: &Led| it.source(place).filter(|source| it.surveyed >= version && source.lasts()).cloned();
-        let Some(source) = led.until(end, loaded).await else {
-            let trouble = led.change(|it| it.troubles.get(&Work::Loading).map(|trouble| trouble.text.clone()));
+    pub(crate) async fn change_partition_here(self, call: ChangePartition) -> Result<PartitionChanged, QueueError> {
+        let (ChangePartition { queue, version, stream_partition, change }, end) =
+            (call, Instant::now() + LEADER_TIMEOUT);
+        let led = self.activate(&self.wait_for_version(queue, version).await?);
+        let loaded = |it: &QueueInner| {
+            it.reader(stream_partition)
+                .filter(|reader| it.reconciled_version >= version && reader.is_still_leader())
+                .cloned()
+        };
+        let Some(reader) = led.wait_until(end, loaded).await else {
+            let trouble = led.change(|it| it.troubles.get(&QueueTask::Loading).map(|trouble| trouble.text.clone()));
             return Err(QueueError::Unavailable(
                 trouble.unwrap_or_else(|| "the partition has another leader".to_owned()),
             ));
         };
-        let mut changed = Changed::default();
+        let mut changed = PartitionChanged::default();
         let receipt = match change {
             PartitionChange::Seek(offset) => {
-                let status = source.replica.status();
-                led.change(|it| it.dispatcher.seek(place, offset.min(status.high_watermark).max(status.log_start)))?
+                let status = reader.replica.status();
+                led.change(|it| {
+                    it.dispatcher.seek(stream_partition, offset.min(status.high_watermark).max(status.log_start))
+                })?
             }
-            PartitionChange::Reopen(originals) => {
-                let offsets = still_there(&source, originals, &mut changed.gone).await?;
-                led.change(|it| it.dispatcher.reopen(place, &offsets))?
+            PartitionChange::Redeliver(originals) => {
+                let offsets = existing_offsets(&reader, originals, &mut changed.gone).await?;
+                led.change(|it| it.dispatcher.redeliver(stream_partition, &offsets))?
             }
         };
         let is_saved = led.is_saved_by(Instant::now() + COMMIT_TIMEOUT, receipt).await;
@@ -185,15 +199,15 @@ impl QueueCalls<'_> {
 }
 
 /// The offsets of the originals that the partition still has. The other ones are added to `gone`.
-async fn still_there(
-    source: &Source,
-    mut originals: Vec<Original>,
-    gone: &mut Vec<Original>,
+async fn existing_offsets(
+    reader: &PartitionReader,
+    mut originals: Vec<OriginalMessage>,
+    gone: &mut Vec<OriginalMessage>,
 ) -> Result<Vec<Offset>, QueueError> {
-    let (mut offsets, mut shelf) = (Vec::new(), None);
+    let (mut offsets, mut buffer) = (Vec::new(), None);
     originals.sort();
     for original in originals {
-        let record = source.record(original.offset, &mut shelf).await;
+        let record = reader.record(original.offset, &mut buffer).await;
         let unreadable = |it: crate::queue_state::Unreadable| {
             it.trouble.unwrap_or_else(|| "a message cannot be read now".to_owned())
         };

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_coordinator::{CoordinatorError, Holdings, Shard};
 use liftbridge_queues::{
-    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, home_of,
+    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, store_partition_of,
 };
 use liftbridge_types::PartitionId;
 use tokio::task::JoinSet;
 
-use super::changing::QUEUE_NAMES;
+use super::definitions::QUEUE_NAMES;
 use crate::broker::{Broker, QueueCalls};
 use crate::node::Node;
 use crate::own_streams::NoTable;
@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// The ticks between two looks for dead letters that wait, and for the states of deleted queues and streams.
 const SWEEP_TICKS: u64 = 4;
 /// With less room than this, the queues of an owner open no more messages.
-const ROOM_MIN: u64 = 1024;
+const FREE_BYTES_MIN: u64 = 1024;
 
 fn unavailable(error: CoordinatorError) -> QueueError {
     QueueError::unavailable(format_args!("`{}` is not available: {error}", QUEUES.name))
@@ -49,7 +49,7 @@ impl QueueCalls<'_> {
         action: StoreAction,
         states: Vec<State>,
     ) -> Result<StoreAnswer, QueueError> {
-        let coordinator = self.broker.own_streams().coordinator_of(QUEUES, home_of(queue));
+        let coordinator = self.broker.own_streams().coordinator_of(QUEUES, store_partition_of(queue));
         let coordinator =
             coordinator.ok_or_else(|| QueueError::unavailable(format_args!("`{}` has no leader", QUEUES.name)))?;
         self.node
@@ -64,8 +64,8 @@ impl QueueCalls<'_> {
         self,
         StoreCall { queue, action, states }: StoreCall,
     ) -> Result<StoreAnswer, QueueError> {
-        let owner = self.known_elsewhere(queue, queue).await?.creator.clone();
-        let is_full = self.node.queues.memory.room(owner.as_ref()) < ROOM_MIN;
+        let owner = self.wait_for_version(queue, queue).await?.creator.clone();
+        let is_full = self.node.queues.memory.room(owner.as_ref()) < FREE_BYTES_MIN;
         let answer = |store: &mut Store| {
             let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };
             answer.states.extend(states.iter().filter(|it| it.head.id.queue == queue).filter_map(
@@ -80,7 +80,7 @@ impl QueueCalls<'_> {
             }
             answer
         };
-        self.store(home_of(queue)).await?.with(answer).await.map_err(unavailable)
+        self.store(store_partition_of(queue)).await?.with(answer).await.map_err(unavailable)
     }
 
     pub(super) async fn store(self, partition: PartitionId) -> Result<Arc<Shard<Store>>, QueueError> {
@@ -88,7 +88,7 @@ impl QueueCalls<'_> {
     }
 
     /// The partitions of `__queues` that this server leads.
-    pub(super) fn led_stores(self) -> impl Iterator<Item = PartitionId> {
+    pub(super) fn local_store_partitions(self) -> impl Iterator<Item = PartitionId> {
         let is_led = move |id: &PartitionId| {
             self.broker.own_streams().coordinator_of(QUEUES, *id).as_ref() == Some(self.broker.id())
         };
@@ -99,30 +99,33 @@ impl QueueCalls<'_> {
     async fn sweep(self, partition: PartitionId, has_changed: bool) -> Result<(), QueueError> {
         let store = self.store(partition).await?;
         let look = |store: &mut Store| {
-            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_leaving()))
+            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_dead_lettering()))
         };
         let ((mut ids, wanted), _) = store.apply(look).await.map_err(unavailable)?;
         ids.retain(|id| self.is_deleted(*id));
         if !ids.is_empty() {
             store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
         }
-        let leaders =
-            BTreeSet::from_iter(wanted.iter().filter_map(|id| Some((self.leader_of(id.place).ok()?, id.queue))));
+        let leaders = BTreeSet::from_iter(
+            wanted.iter().filter_map(|id| Some((self.leader_of(id.stream_partition).ok()?, id.queue))),
+        );
         join_all(
             leaders
                 .iter()
-                .map(|(leader, queue)| self.node.member.ask(leader, AskProgress { queue: *queue, wakes: true })),
+                .map(|(leader, queue)| self.node.member.ask(leader, AskProgress { queue: *queue, activates: true })),
         )
         .await;
         Ok(())
     }
 
     /// Each id is an index of the metadata log, so what is merely new here does not count.
-    fn is_deleted(self, StateId { queue, generation, place }: StateId) -> bool {
-        if self.node.member.agreement.carried_out().get() < queue.max(generation).max(place.stream.get()) {
+    fn is_deleted(self, StateId { queue, generation, stream_partition }: StateId) -> bool {
+        if self.node.member.agreement.carried_out().get() < queue.max(generation).max(stream_partition.stream.get()) {
             return false;
         }
-        let Some((queue, stream)) = self.with_id(queue).zip(self.node.replicas.streams.get_by_id(place.stream)) else {
+        let Some((queue, stream)) =
+            self.with_id(queue).zip(self.node.replicas.streams.get_by_id(stream_partition.stream))
+        else {
             return true;
         };
         generation != StateId::REPLAYS && queue.streams.get(&stream.name).is_none_or(|it| it.generation != generation)
@@ -130,7 +133,7 @@ impl QueueCalls<'_> {
 }
 
 /// Does what queues need without a request, until the node is dropped.
-pub(crate) async fn keep_states(node: Weak<Node>) {
+pub(crate) async fn maintain_stores(node: Weak<Node>) {
     watch_tables(&node);
     let (mut sweeping, mut swept) = (JoinSet::new(), BTreeMap::new());
     for tick in 1.. {
@@ -149,7 +152,7 @@ pub(crate) async fn keep_states(node: Weak<Node>) {
         }
         for queue in queues.all().iter().filter(|queue| queue.settings().reports) {
             if queues.leaders_of(queue).contains_key(&Some(broker.id().clone())) {
-                queues.led(queue);
+                queues.activate(queue);
             }
         }
         // A sweep looks at all states again if the metadata has changed since the last one that has succeeded.
@@ -157,7 +160,7 @@ pub(crate) async fn keep_states(node: Weak<Node>) {
             swept.extend(ended.ok().flatten());
         }
         let index = broker.node.member.agreement.carried_out();
-        for partition in queues.led_stores().filter(|_| sweeping.is_empty()).collect::<Vec<_>>() {
+        for partition in queues.local_store_partitions().filter(|_| sweeping.is_empty()).collect::<Vec<_>>() {
             let (broker, has_changed) = (broker.clone(), swept.get(&partition) != Some(&index));
             sweeping.spawn(async move {
                 broker.queues().sweep(partition, has_changed).await.ok().map(|()| (partition, index))

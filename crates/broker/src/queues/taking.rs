@@ -10,13 +10,14 @@ use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_partition::PartitionRoute;
 use liftbridge_queues::{
-    Handout, HandoutOutcome, Interest, Parting, QueueError, SettleTickets, Settlement, Take, Ticket, Verdict, Want,
+    Assignment, Delivery, LeaveReason, QueueError, RangeResult, SettleTickets, Settlement, Take, TakeLimits, Ticket,
+    Verdict,
 };
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
 
 use super::UseQueue;
-use super::member::{check_takes_members, releases, settle};
+use super::worker::{check_accepts_workers, releases, settle};
 use crate::broker::{Broker, QueueCalls};
 
 /// The most messages of one take, and its longest wait.
@@ -51,21 +52,21 @@ pub enum SettleResult {
     /// It is stored.
     Ok,
     /// The ticket no longer counts.
-    Over,
+    Expired,
     /// It may or may not count. The member can send it again.
     Unavailable,
 }
 
 /// The messages of a take so far. They are released if the client leaves before its answer.
-struct Gathered {
+struct UnsentDeliveries {
     broker: Broker,
     queue: u64,
-    handouts: Vec<Handout>,
+    deliveries: Vec<Delivery>,
 }
 
-impl Drop for Gathered {
+impl Drop for UnsentDeliveries {
     fn drop(&mut self) {
-        self.broker.queues().settle_in_background(self.queue, releases(&self.handouts).collect());
+        self.broker.queues().settle_in_background(self.queue, releases(&self.deliveries).collect());
     }
 }
 
@@ -82,11 +83,11 @@ impl QueueCalls<'_> {
         wait: Duration,
     ) -> Result<Vec<TakenMessage>, QueueError> {
         let (UseQueue(queue), end) = (request.request(), Instant::now() + wait.min(TAKE_WAIT_MAX));
-        check_takes_members(queue)?;
+        check_accepts_workers(queue)?;
         let (owner, limit) = (request.owner().cloned(), limit.clamp(1, TAKE_MESSAGES_MAX).into());
         let (bytes_max, wait) = (TAKE_BYTES_MAX, Duration::ZERO);
         let take = Take { queue: queue.id, version: queue.version, owner, limit, bytes_max, wait, holds_others: false };
-        let mut gathered = Gathered { broker: self.broker.clone(), queue: queue.id, handouts: Vec::new() };
+        let mut gathered = UnsentDeliveries { broker: self.broker.clone(), queue: queue.id, deliveries: Vec::new() };
         loop {
             let (all, round) = (self.leaders_of(queue), ROUND.min(end.saturating_duration_since(Instant::now())));
             let (mut leaders, has_partitions) = (Vec::from_iter(all.keys().flatten().cloned()), !all.is_empty());
@@ -95,10 +96,10 @@ impl QueueCalls<'_> {
             // A single leader can wait with the take itself. Several would give more than the limit.
             let first_wait = if leaders.len() == 1 { round } else { Duration::ZERO };
             let asked =
-                self.ask_in_turn(&leaders, Take { wait: first_wait, ..take.clone() }, &mut gathered.handouts).await;
-            if !gathered.handouts.is_empty() {
-                let messages = self.messages_of(queue.id, &gathered.handouts)?;
-                gathered.handouts.clear();
+                self.ask_in_turn(&leaders, Take { wait: first_wait, ..take.clone() }, &mut gathered.deliveries).await;
+            if !gathered.deliveries.is_empty() {
+                let messages = self.messages_of(queue.id, &gathered.deliveries)?;
+                gathered.deliveries.clear();
                 return Ok(messages);
             }
             self.check_running()?;
@@ -125,16 +126,17 @@ impl QueueCalls<'_> {
         self,
         leaders: &[BrokerId],
         mut take: Take,
-        handouts: &mut Vec<Handout>,
+        deliveries: &mut Vec<Delivery>,
     ) -> Result<(), QueueError> {
         let mut result = Err(QueueError::unavailable("no partition of the queue has a leader"));
         for leader in leaders {
             let answer = self.take_at(leader, take.clone()).await;
             result = result.or(answer.as_ref().map(drop).map_err(Clone::clone));
-            for handout in answer.unwrap_or_default() {
-                take.limit = if handout.is_alone { 0 } else { take.limit.saturating_sub(handout.count()) };
-                (take.bytes_max, take.holds_others) = (take.bytes_max.saturating_sub(handout.plain_bytes()), true);
-                handouts.push(handout);
+            for delivery in answer.unwrap_or_default() {
+                take.limit = if delivery.is_suspect { 0 } else { take.limit.saturating_sub(delivery.count()) };
+                (take.bytes_max, take.holds_others) =
+                    (take.bytes_max.saturating_sub(delivery.uncompressed_bytes()), true);
+                deliveries.push(delivery);
             }
             if take.limit == 0 || take.bytes_max == 0 {
                 break;
@@ -143,30 +145,30 @@ impl QueueCalls<'_> {
         result
     }
 
-    async fn take_at(self, leader: &BrokerId, take: Take) -> Result<Vec<Handout>, QueueError> {
+    async fn take_at(self, leader: &BrokerId, take: Take) -> Result<Vec<Delivery>, QueueError> {
         self.node.member.ask(leader, take).await.map_err(QueueError::unavailable)?
     }
 
-    pub(crate) async fn take_here(self, take: Take) -> Result<Vec<Handout>, QueueError> {
-        let (queue, owner) = (self.known_elsewhere(take.queue, take.version).await?, take.owner.as_ref());
+    pub(crate) async fn take_here(self, take: Take) -> Result<Vec<Delivery>, QueueError> {
+        let (queue, owner) = (self.wait_for_version(take.queue, take.version).await?, take.owner.as_ref());
         let name = owner.map_or_else(String::new, |owner| format!("{} (waits in a call)", owner.as_str()));
-        let member = self.join_as(&queue, owner, &name, Interest::StreamsAt(take.version), !take.holds_others)?;
-        let want = Want { count: take.limit, bytes: take.bytes_max, takes_whole_batches: false };
-        let handouts = member.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
-        let trouble = member.load_trouble().filter(|_| handouts.is_empty());
-        member.leave(Parting::KeepsLocks);
-        trouble.map_or(Ok(handouts), |trouble| Err(QueueError::Unavailable(trouble)))
+        let member = self.join_as(&queue, owner, &name, Assignment::StreamsAt(take.version), !take.holds_others)?;
+        let want = TakeLimits { count: take.limit, bytes: take.bytes_max, takes_whole_batches: false };
+        let deliveries = member.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
+        let trouble = member.load_trouble().filter(|_| deliveries.is_empty());
+        member.leave(LeaveReason::KeepsLocks);
+        trouble.map_or(Ok(deliveries), |trouble| Err(QueueError::Unavailable(trouble)))
     }
 
-    fn messages_of(self, queue: u64, handouts: &[Handout]) -> Result<Vec<TakenMessage>, QueueError> {
+    fn messages_of(self, queue: u64, deliveries: &[Delivery]) -> Result<Vec<TakenMessage>, QueueError> {
         let mut messages = Vec::new();
-        for &Handout { place, ref batch, tries, serial, .. } in handouts {
-            let stream = self.node.replicas.streams.get_by_id(place.stream);
-            let partition = stream.as_ref().and_then(|stream| stream.partition(place.partition));
+        for &Delivery { stream_partition, ref batch, tries, serial, .. } in deliveries {
+            let stream = self.node.replicas.streams.get_by_id(stream_partition.stream);
+            let partition = stream.as_ref().and_then(|stream| stream.partition(stream_partition.partition));
             let route = partition.ok_or_else(|| QueueError::unavailable("a stream of the queue has changed"))?.route();
             for record in batch.records() {
                 let record = record.map_err(QueueError::unavailable)?;
-                let ticket = Ticket { queue, place, offset: record.offset, serial };
+                let ticket = Ticket { queue, stream_partition, offset: record.offset, serial };
                 messages.push(TakenMessage { ticket, tries, route: Arc::clone(route), record });
             }
         }
@@ -183,7 +185,7 @@ impl QueueCalls<'_> {
         verdicts: Vec<(Ticket, Verdict)>,
     ) -> Result<Vec<SettleResult>, QueueError> {
         let UseQueue(queue) = request.request();
-        check_takes_members(queue)?;
+        check_accepts_workers(queue)?;
         if verdicts.len() > SETTLE_TICKETS_MAX {
             return Err(QueueError::Invalid(format!("one request settles at most {SETTLE_TICKETS_MAX} tickets")));
         }
@@ -213,13 +215,13 @@ impl QueueCalls<'_> {
         let (mut results, mut by_leader) =
             (vec![SettleResult::Unavailable; settlements.len()], BTreeMap::<_, Vec<_>>::new());
         for (position, settlement) in settlements.into_iter().enumerate() {
-            let Settlement { place, .. } = settlement;
+            let Settlement { stream_partition, .. } = settlement;
             // The id of a stream is the index of its creation.
-            let is_known = self.node.member.agreement.carried_out().get() >= place.stream.get();
-            match self.leader_of(place) {
+            let is_known = self.node.member.agreement.carried_out().get() >= stream_partition.stream.get();
+            match self.leader_of(stream_partition) {
                 Ok(leader) => by_leader.entry(leader).or_default().push((position, settlement)),
-                Err(_) if is_known && self.node.replicas.streams.get_by_id(place.stream).is_none() => {
-                    results[position] = SettleResult::Over;
+                Err(_) if is_known && self.node.replicas.streams.get_by_id(stream_partition.stream).is_none() => {
+                    results[position] = SettleResult::Expired;
                 }
                 Err(_) => {}
             }
@@ -229,22 +231,22 @@ impl QueueCalls<'_> {
             let answer = self.node.member.ask(&leader, SettleTickets { queue, settlements }).await;
             positions.into_iter().zip(answer.unwrap_or_default())
         });
-        for (position, HandoutOutcome { over, is_in_doubt }) in join_all(calls).await.into_iter().flatten() {
+        for (position, RangeResult { expired, is_in_doubt }) in join_all(calls).await.into_iter().flatten() {
             results[position] = match is_in_doubt {
                 true => SettleResult::Unavailable,
-                false if over.is_empty() => SettleResult::Ok,
-                false => SettleResult::Over,
+                false if expired.is_empty() => SettleResult::Ok,
+                false => SettleResult::Expired,
             };
         }
         results
     }
 
     /// A queue that is not loaded has no ticket that counts.
-    pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<HandoutOutcome> {
-        let over = |it: Settlement| HandoutOutcome { over: vec![it.offsets], is_in_doubt: false };
+    pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<RangeResult> {
+        let expired = |it: Settlement| RangeResult { expired: vec![it.offsets], is_in_doubt: false };
         match self.node.queues.get(queue) {
             Some(led) => settle(led, &settlements).await,
-            None => settlements.into_iter().map(over).collect(),
+            None => settlements.into_iter().map(expired).collect(),
         }
     }
 }

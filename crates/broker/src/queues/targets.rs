@@ -37,11 +37,11 @@ pub(super) struct Destination<'a> {
     pub(super) stream: &'a str,
     /// `None` = it follows from the id of the copy.
     pub(super) partition: Option<PartitionId>,
-    pub(super) schemas: Schemas,
+    pub(super) schemas: SchemaValidation,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Schemas {
+pub(super) enum SchemaValidation {
     Checked,
     Ignored,
 }
@@ -51,7 +51,7 @@ pub(super) enum Schemas {
 pub(super) enum CopyError {
     /// It does not fit the schema of its stream. Other copies may.
     #[error("{0}")]
-    Misfit(String),
+    SchemaMismatch(String),
     /// The stream takes no copy now.
     #[error("{0}")]
     Refused(String),
@@ -60,7 +60,7 @@ pub(super) enum CopyError {
 impl CopyError {
     fn of(stream: &str, error: &PublishError) -> Self {
         let text = format!("`{stream}` refuses a copy: {error}");
-        if matches!(error, PublishError::Schema { .. }) { Self::Misfit(text) } else { Self::Refused(text) }
+        if matches!(error, PublishError::Schema { .. }) { Self::SchemaMismatch(text) } else { Self::Refused(text) }
     }
 }
 
@@ -115,7 +115,8 @@ impl QueueCalls<'_> {
         on_behalf.check(Action::Publish, stream).map_err(CopyError::Refused)?;
         self.check_target(queue, stream).map_err(CopyError::Refused)?;
         // A message often fails because it is malformed, and there must be a place for it.
-        let schemas = if stream == own_dead_letter_stream(queue) { Schemas::Ignored } else { Schemas::Checked };
+        let schemas =
+            if stream == own_dead_letter_stream(queue) { SchemaValidation::Ignored } else { SchemaValidation::Checked };
         self.publish_copy(on_behalf, Destination { stream, partition: None, schemas }, copy).await
     }
 
@@ -140,7 +141,8 @@ impl QueueCalls<'_> {
         let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
         let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
         let owner = user.as_ref().map(|user| user.owner());
-        let mut intake = Intake::of(self.broker, &target.stream, owner).filter(|_| schemas == Schemas::Checked);
+        let mut intake =
+            Intake::of(self.broker, &target.stream, owner).filter(|_| schemas == SchemaValidation::Checked);
         let checked = Intake::check(intake.as_mut(), request, None).await.map_err(refused)?;
         if let Some(user) = user {
             user.count_copy(stream, checked.get().payload_bytes());

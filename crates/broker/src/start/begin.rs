@@ -165,7 +165,7 @@ pub(crate) async fn begin_node(
         member_sessions: MemberSessions::new(identity.id.clone(), config.group_timeouts.consumer),
         memberships: Default::default(),
         group_readers: Arc::default(),
-        queues: crate::queue_state::LedQueues::new(config.queues_bytes_max),
+        queues: crate::queue_state::ActiveQueues::new(config.queues_bytes_max),
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
         compute: compute_pool(),
         access: AccessNews::default(),
@@ -216,7 +216,7 @@ impl Start {
         tokio::spawn(put_out_the_silent(Arc::downgrade(&node)));
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
-        tokio::spawn(crate::queues::keep_states(Arc::downgrade(&node)));
+        tokio::spawn(crate::queues::maintain_stores(Arc::downgrade(&node)));
         tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(crate::own_streams::reclaim_internal_streams(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));

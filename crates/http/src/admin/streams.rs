@@ -181,8 +181,8 @@ async fn queues(Caller { broker, gate }: &Caller, stream: &str) -> Vec<Value> {
     let describe = async |name: &str| {
         let described = gate.describe_queue(broker, name).await.ok();
         let own = || described.iter().flat_map(|it| &it.partitions).filter(|it| it.stream.as_str() == stream);
-        let lag: Option<u64> = own().map(|it| Some(it.backlog?.saturating_add(it.progress.open_count()))).sum();
-        let seconds = own().map(|it| it.open_for.as_secs()).max().unwrap_or_default();
+        let lag: Option<u64> = own().map(|it| Some(it.backlog?.saturating_add(it.progress.pending_count()))).sum();
+        let seconds = own().map(|it| it.pending_for.as_secs()).max().unwrap_or_default();
         json!({ "id": name, "protocol": "queue", "lag": described.as_ref().and(lag), "lag_seconds": seconds })
     };
     join_all(Vec::from_iter(queues.iter().take(QUEUES_MAX).map(|queue| describe(queue.name.as_str())))).await

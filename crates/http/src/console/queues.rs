@@ -2,8 +2,8 @@
 
 use futures_util::{StreamExt as _, stream};
 use liftbridge_broker::{
-    DeadLetterCursor, DeadLetterFilter, DescribedQueue, FoundLetter, QueuePartition, ReadDeadLetters, Replay,
-    SeekQueue, SeekTo, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DescribedQueue, QueuePartition, ReadDeadLetters, Replay, SeekQueue, SeekTo,
+    StoredDeadLetter, named_streams,
 };
 use liftbridge_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -48,15 +48,15 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
     Ok(json!({ "count": queues.len(), "rows": rows.buffered(DESCRIBED_AT_ONCE).collect::<Vec<_>>().await }))
 }
 
-fn summary(DescribedQueue { queue, members, partitions, troubles }: &DescribedQueue) -> Value {
+fn summary(DescribedQueue { queue, workers, partitions, troubles }: &DescribedQueue) -> Value {
     let of_partitions = partitions.iter().filter_map(|it| it.progress.trouble.as_ref());
     json!({
         "name": queue.name.as_str(),
         "streams": Vec::from_iter(named_streams(queue)),
-        "members": members.len(),
+        "members": workers.len(),
         "backlog": partitions.iter().map(|it| it.backlog).sum::<Option<u64>>().map(|sum| sum.to_string()),
-        "open": partitions.iter().map(|it| it.progress.open_count()).sum::<u64>(),
-        "seconds": partitions.iter().map(|it| it.open_for.as_secs()).max(),
+        "open": partitions.iter().map(|it| it.progress.pending_count()).sum::<u64>(),
+        "seconds": partitions.iter().map(|it| it.pending_for.as_secs()).max(),
         "dead": partitions.iter().flat_map(|it| it.progress.head.totals.dead).sum::<u64>().to_string(),
         "troubles": Vec::from_iter(troubles.iter().chain(of_partitions).take(ROWS_MAX)),
     })
@@ -64,16 +64,16 @@ fn summary(DescribedQueue { queue, members, partitions, troubles }: &DescribedQu
 
 pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     let described = call.caller.describe_queue(&call.broker, call.text("queue")).await?;
-    let rows = call.page(&described.partitions)?.map(|QueuePartition { stream, progress, backlog, open_for }| {
+    let rows = call.page(&described.partitions)?.map(|QueuePartition { stream, progress, backlog, pending_for }| {
         json!({
             "stream": stream.as_str(),
-            "partition": progress.head.id.place.partition.get(),
+            "partition": progress.head.id.stream_partition.partition.get(),
             "oldest": progress.oldest.to_string(),
             "backlog": backlog.map(|it| it.to_string()),
-            "given": progress.given,
+            "given": progress.in_flight,
             "waiting": progress.waiting,
-            "leaving": progress.leaving,
-            "seconds": open_for.as_secs(),
+            "leaving": progress.dead_lettering,
+            "seconds": pending_for.as_secs(),
         })
     });
     let queue = &described.queue;
@@ -82,7 +82,7 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     Ok(json!({
         "summary": summary(&described),
         "settings": settings.map(|(name, text)| [name.to_owned(), text]).collect::<Value>(),
-        "members": Vec::from_iter(described.members.iter().take(ROWS_MAX)),
+        "members": Vec::from_iter(described.workers.iter().take(ROWS_MAX)),
         "has_letters": queue.settings().dead_letter.is_some(),
         "may_replay": call.caller.may_use_queue(queue),
         "count": described.partitions.len(),
@@ -94,17 +94,19 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
 pub(super) async fn move_queue(call: &Call<'_>, target: Target) -> Result<Value, Refusal> {
     let Call { broker, caller, .. } = call;
     let DescribedQueue { queue, partitions, .. } = caller.describe_queue(broker, call.text("queue")).await?;
-    broker.queues().check_no_members(&queue).await?;
+    broker.queues().check_no_workers(&queue).await?;
     let own = Vec::from_iter(partitions.iter().filter(|it| it.stream.as_str() == target.stream).map(|it| &it.progress));
     if own.is_empty() {
         return Err(failed("the queue does not read this stream"));
     }
-    let before = own.iter().map(|it| (it.head.id.place.partition, it.oldest)).collect();
+    let before = own.iter().map(|it| (it.head.id.stream_partition.partition, it.oldest)).collect();
     let targets = targets(&call.client(), &target, &before).await?;
     let answer = targets.shown(broker, &before);
     if !target.preview {
-        let places = own.iter().map(|it| it.head.id.place);
-        let to = SeekTo::Offsets(places.filter_map(|it| Some((it, *targets.offsets.get(&it.partition)?))).collect());
+        let stream_partitions = own.iter().map(|it| it.head.id.stream_partition);
+        let to = SeekTo::Offsets(
+            stream_partitions.filter_map(|it| Some((it, *targets.offsets.get(&it.partition)?))).collect(),
+        );
         caller.seek_queue(broker, SeekQueue { queue, stream: Some(target.stream), partition: None, to }).await?;
     }
     Ok(answer)
@@ -125,7 +127,7 @@ pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
     Ok(json!({ "rows": letters, "has_more": has_more }))
 }
 
-fn letter(FoundLetter { route, record, letter, .. }: &FoundLetter) -> Value {
+fn letter(StoredDeadLetter { route, record, letter, .. }: &StoredDeadLetter) -> Value {
     let origin = &letter.origin;
     json!({
         "message": view(route.partition.get(), &Match::plain(record.clone())),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{PutQueue, Queue, QueuePartition, SeekQueue, SeekTo, StreamsChange, Writes};
+use liftbridge_broker::{PutQueue, PutQueueMode, Queue, QueuePartition, SeekQueue, SeekTo, StreamsChange};
 use liftbridge_commitlog::{kafka_epoch, kafka_offset};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::{
@@ -45,8 +45,8 @@ async fn offsets_of(
     };
     let mut known = BTreeMap::<_, BTreeMap<_, _>>::new();
     for QueuePartition { stream, progress, backlog, .. } in described {
-        let partition_index = progress.head.id.place.partition.to_wire();
-        let lag = backlog.and_then(|backlog| i64::try_from(backlog + progress.open_count()).ok()).unwrap_or(-1);
+        let partition_index = progress.head.id.stream_partition.partition.to_wire();
+        let lag = backlog.and_then(|backlog| i64::try_from(backlog + progress.pending_count()).ok()).unwrap_or(-1);
         let (start_offset, leader_epoch) = (kafka_offset(progress.oldest), kafka_epoch(progress.head.leader_epoch));
         let partition =
             describe::ResponsePartition { partition_index, start_offset, leader_epoch, lag, ..Default::default() };
@@ -81,9 +81,9 @@ async fn offsets_of(
 async fn empty_group(client: &Client, group: &str) -> Result<Option<Arc<Queue>>, Failure> {
     let Some(queue) = find(client, group).await? else { return Ok(None) };
     if client.context.share_groups.members.lock().group(group, Instant::now()).is_some() {
-        return Err(QueueError::HasMembers.into());
+        return Err(QueueError::HasWorkers.into());
     }
-    client.broker().queues().check_no_members(&queue).await?;
+    client.broker().queues().check_no_workers(&queue).await?;
     Ok(Some(queue))
 }
 
@@ -93,15 +93,19 @@ pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _ver
         consume_budget().await;
         let stream = client.topic(&topic_name);
         let mut partition = |alter::RequestPartition { partition_index, start_offset }| {
-            let place = stream.clone().and_then(|stream| {
+            let stream_partition = stream.clone().and_then(|stream| {
                 let partition = PartitionId::from_wire(partition_index).filter(|id| stream.partition(*id).is_some());
                 Ok(StreamPartition {
                     stream: stream.id,
                     partition: partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?,
                 })
             });
-            offsets.extend(place.iter().map(|place| (*place, Offset::new(start_offset.try_into().unwrap_or(0)))));
-            let (error_code, error_message) = Failure::fields(&place);
+            offsets.extend(
+                stream_partition
+                    .iter()
+                    .map(|stream_partition| (*stream_partition, Offset::new(start_offset.try_into().unwrap_or(0)))),
+            );
+            let (error_code, error_message) = Failure::fields(&stream_partition);
             alter::ResponsePartition { partition_index, error_code, error_message }
         };
         let partitions = Vec::from_iter(partitions.into_iter().map(&mut partition));
@@ -146,7 +150,7 @@ pub(super) async fn delete_offsets(client: &Client, request: delete::Request, _v
         let responses = Vec::from_iter(request.topics.into_iter().map(topic));
         let removed = responses.iter().filter(|it| it.error_code == ErrorCode::NONE).map(|it| it.topic_name.clone());
         let (name, streams) = (request.group_id.clone(), StreamsChange::Remove(removed.collect()));
-        let change = PutQueue { name, writes: Writes::Existing, settings: BTreeMap::new(), streams };
+        let change = PutQueue { name, mode: PutQueueMode::Existing, settings: BTreeMap::new(), streams };
         client.caller.put_queue(client.broker(), &change, false).await?;
         Ok(responses)
     };

@@ -14,12 +14,12 @@ use liftbridge_gate::Need;
 use liftbridge_kafka_codec::messages::share_acknowledge as acknowledge;
 use liftbridge_kafka_codec::messages::share_fetch::{AcquiredRecords, PartitionData, Request, Response, TopicResponse};
 use liftbridge_kafka_codec::{ErrorCode, Records, Uuid};
-use liftbridge_queues::{Handout, Parting, QueueError, Settlement, Verdict, Want};
+use liftbridge_queues::{Delivery, LeaveReason, QueueError, Settlement, TakeLimits, Verdict};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::Failure;
 use crate::session::Client;
-use session::{CLOSE_EPOCH, OPEN_EPOCH, Visit};
+use session::{CLOSE_EPOCH, OPEN_EPOCH, SessionRequest};
 
 /// About the most bytes of one response.
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -30,7 +30,7 @@ const ERROR_WAIT_MAX: Duration = Duration::from_millis(100);
 const RECORD_LIMIT_MODE: i8 = 1;
 
 /// A partition as requests name it.
-type Named = (Uuid, i32);
+type TopicIdPartition = (Uuid, i32);
 
 pub(super) async fn acknowledge(
     client: &Client,
@@ -40,7 +40,7 @@ pub(super) async fn acknowledge(
     let acknowledge::Request { group_id, member_id, share_session_epoch: epoch, is_renew_ack, topics } = request;
     let visit = match epoch {
         OPEN_EPOCH => Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH.into()),
-        _ => Visit::begin(client, group_id, member_id, epoch).await,
+        _ => SessionRequest::begin(client, group_id, member_id, epoch).await,
     };
     let (error_code, error_message) = Failure::fields(&visit);
     let Ok(visit) = visit else { return acknowledge::Response { error_code, error_message, ..Default::default() } };
@@ -63,14 +63,14 @@ pub(super) async fn fetch(client: &mut Client, request: Request) -> Response {
 }
 
 async fn acknowledge_and_take(client: &mut Client, mut request: Request) -> Result<Response, Failure> {
-    let (epoch, mut partitions) = (request.share_session_epoch, BTreeMap::<Named, PartitionData>::new());
+    let (epoch, mut partitions) = (request.share_session_epoch, BTreeMap::<TopicIdPartition, PartitionData>::new());
     let has_acks = request.topics.iter().flat_map(|it| &it.partitions).any(|it| !it.acknowledgement_batches.is_empty());
     let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     if epoch == OPEN_EPOCH && has_acks || request.is_renew_ack && limits != [0; 4] {
         let text = "a request that opens a session has no acks, and one that renews fetches nothing";
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, text));
     }
-    let visit = Visit::begin(client, request.group_id.take(), request.member_id.take(), epoch).await?;
+    let visit = SessionRequest::begin(client, request.group_id.take(), request.member_id.take(), epoch).await?;
     let stored = acks::apply(client, &visit, &request.topics, request.is_renew_ack);
     visit.end(epoch);
     let errors = if epoch == CLOSE_EPOCH { BTreeMap::new() } else { visit.choose_partitions(client, &request)? };
@@ -83,7 +83,10 @@ async fn acknowledge_and_take(client: &mut Client, mut request: Request) -> Resu
     }
     errors.into_iter().for_each(|(named, code)| partitions.entry(named).or_default().error_code = code);
     for handout in handouts {
-        let named = (client.context.topic_ids.of(handout.place.stream), handout.place.partition.to_wire());
+        let named = (
+            client.context.topic_ids.of(handout.stream_partition.stream),
+            handout.stream_partition.partition.to_wire(),
+        );
         add(partitions.entry(named).or_default(), &handout);
     }
     let partition = |partition_index, data| PartitionData { partition_index, ..data };
@@ -92,12 +95,17 @@ async fn acknowledge_and_take(client: &mut Client, mut request: Request) -> Resu
 }
 
 /// The records for the response, by partition and offset.
-async fn take(client: &mut Client, visit: &Visit, request: &Request, end: Instant) -> Result<Vec<Handout>, Failure> {
+async fn take(
+    client: &mut Client,
+    visit: &SessionRequest,
+    request: &Request,
+    end: Instant,
+) -> Result<Vec<Delivery>, Failure> {
     let quota = client.caller.quota(Limit::Fetch).and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
     let bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(quota).min(RESPONSE_BYTES_MAX);
     let takes_whole_batches = request.share_acquire_mode != RECORD_LIMIT_MODE;
     let (want, debt) = (
-        Want { count: request.max_records.try_into().unwrap_or(0), bytes, takes_whole_batches },
+        TakeLimits { count: request.max_records.try_into().unwrap_or(0), bytes, takes_whole_batches },
         client.fetched.settle(),
     );
     let taking = async {
@@ -106,37 +114,37 @@ async fn take(client: &mut Client, visit: &Visit, request: &Request, end: Instan
             sleep_until(end).await;
             return Ok(Vec::new());
         }
-        visit.member.take(want, end.saturating_duration_since(Instant::now())).await
+        visit.worker.take(want, end.saturating_duration_since(Instant::now())).await
     };
     let mut handouts = match client.context.stopping.run_until_cancelled(taking).await {
         Some(Err(error @ (QueueError::NotFound(_) | QueueError::Unavailable(_)))) => {
-            visit.close(Parting::Closes);
+            visit.close(LeaveReason::Closed);
             return Err(Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error));
         }
         taken => taken.transpose()?.unwrap_or_default(),
     };
     // The client may have lost a right while it waited. Its next request is told so.
-    let may_have = |it: &Handout| {
+    let may_have = |it: &Delivery| {
         client.caller.may(Need::on(Action::JoinConsumerGroup, visit.queue.name.as_str()))
             && visit
-                .member
-                .route(it.place)
+                .worker
+                .route(it.stream_partition)
                 .is_some_and(|it| client.caller.may(Need::on(Action::Subscribe, it.stream.as_str())))
     };
     // As with Kafka, the first response has one partition. So members that start together each get some records.
-    let only = handouts.first().map(|it| it.place).filter(|_| request.share_session_epoch == OPEN_EPOCH);
-    let goes_back = |it: &mut Handout| !may_have(it) || only.is_some_and(|only| only != it.place);
-    for Handout { place, offsets, serial, .. } in handouts.extract_if(.., goes_back) {
-        let release = |offsets| Settlement { place, offsets, serial, verdict: Verdict::Release };
-        drop(visit.member.settle(&Vec::from_iter(offsets.into_iter().map(release))));
+    let only = handouts.first().map(|it| it.stream_partition).filter(|_| request.share_session_epoch == OPEN_EPOCH);
+    let goes_back = |it: &mut Delivery| !may_have(it) || only.is_some_and(|only| only != it.stream_partition);
+    for Delivery { stream_partition, offsets, serial, .. } in handouts.extract_if(.., goes_back) {
+        let release = |offsets| Settlement { stream_partition, offsets, serial, verdict: Verdict::Release };
+        drop(visit.worker.settle(&Vec::from_iter(offsets.into_iter().map(release))));
     }
-    client.fetched.owe(handouts.iter().map(|handout| handout.plain_bytes() as u64).sum());
-    handouts.sort_by_key(|handout| (handout.place, handout.batch.header().base_offset));
+    client.fetched.owe(handouts.iter().map(|handout| handout.uncompressed_bytes() as u64).sum());
+    handouts.sort_by_key(|handout| (handout.stream_partition, handout.batch.header().base_offset));
     Ok(handouts)
 }
 
 /// Records that cannot be converted are left out. Their locks end, and they count as failed.
-fn add(partition: &mut PartitionData, Handout { batch, offsets, tries, .. }: &Handout) {
+fn add(partition: &mut PartitionData, Delivery { batch, offsets, tries, .. }: &Delivery) {
     let Ok(mut converted) = batch.to_kafka() else { return };
     converted.retain(|batch| batch.head().record_count > 0);
     match &mut partition.records {
@@ -151,7 +159,7 @@ fn add(partition: &mut PartitionData, Handout { batch, offsets, tries, .. }: &Ha
 }
 
 fn by_topic<V, P, T>(
-    values: BTreeMap<Named, V>,
+    values: BTreeMap<TopicIdPartition, V>,
     partition: impl Fn(i32, V) -> P,
     topic: impl Fn(Uuid, Vec<P>) -> T,
 ) -> Vec<T> {

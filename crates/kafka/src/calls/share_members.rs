@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Resource};
-use liftbridge_broker::{PutQueue, Queue, StreamsChange, Writes, partition_of_kafka_group};
+use liftbridge_broker::{PutQueue, PutQueueMode, Queue, StreamsChange, partition_of_kafka_group};
 use liftbridge_gate::Need;
 use liftbridge_groups::kafka::Catalog;
 use liftbridge_kafka_codec::ErrorCode;
@@ -22,7 +22,7 @@ use super::group_members::{admit_member, admit_question};
 use crate::failure::Failure;
 use crate::group_configs::SHARE_TIMES;
 use crate::session::Client;
-use crate::share_groups::{Assigned, Beat};
+use crate::share_groups::{AssignedTopic, Heartbeat};
 
 pub(super) const GROUP_TYPE: &str = "share";
 const JOIN_EPOCH: i32 = 0;
@@ -55,17 +55,21 @@ pub(super) fn not_found(group: &str) -> Failure {
 /// Makes a share group, or gives it further topics.
 pub(super) async fn add_topics(client: &Client, group: &str, topics: Vec<String>) -> Result<Arc<Queue>, Failure> {
     let (name, streams) = (group.to_owned(), StreamsChange::Add(topics));
-    let request = PutQueue { name, writes: Writes::ShareGroup, settings: Default::default(), streams };
+    let request = PutQueue { name, mode: PutQueueMode::ShareGroup, settings: Default::default(), streams };
     Ok(client.caller.put_queue(client.broker(), &request, false).await?)
 }
 
 pub(super) async fn heartbeat(client: &Client, request: Request, named: (String, String)) -> Response {
-    let heard = hear(client, request, named).await;
+    let heard = apply_heartbeat(client, request, named).await;
     let (error_code, error_message) = Failure::fields(&heard);
     Response { error_code, error_message, ..heard.unwrap_or_default() }
 }
 
-async fn hear(client: &Client, request: Request, (client_id, host): (String, String)) -> Result<Response, Failure> {
+async fn apply_heartbeat(
+    client: &Client,
+    request: Request,
+    (client_id, host): (String, String),
+) -> Result<Response, Failure> {
     let Request { group_id: group, member_id: id, member_epoch: epoch, rack_id, subscribed_topic_names: named } =
         request;
     admit_member(client, &group)
@@ -107,13 +111,13 @@ async fn hear(client: &Client, request: Request, (client_id, host): (String, Str
     let times = SHARE_TIMES.of(Some(&queue), &client.context.config.groups);
     let assigned =
         Vec::from_iter(found.iter().map(|it| (StreamId::new(it.stream_id.cast_unsigned()), it.partition_count)));
-    let session_end = Instant::now() + Duration::from_millis(times.session_ms.unsigned_abs().into());
-    let beat = Beat { client_id, host, rack_id, topics, assigned: assigned.clone(), session_end };
+    let session_deadline = Instant::now() + Duration::from_millis(times.session_ms.unsigned_abs().into());
+    let beat = Heartbeat { client_id, host, rack_id, topics, assigned: assigned.clone(), session_deadline };
     let (memory, owner) = (&share_groups.memory, Some(client.caller.owner()));
     let claim = memory.try_take(owner, beat.bytes() + group.len() + id.len());
     let claim = claim.ok_or_else(|| Failure::new(ErrorCode::GROUP_MAX_SIZE_REACHED, memory.refuse(owner)))?;
-    let heard = share_groups.members.lock().hear(&group, &id, epoch, beat, claim);
-    let topic = |(id, count): Assigned| TopicPartitions {
+    let heard = share_groups.members.lock().apply_heartbeat(&group, &id, epoch, beat, claim);
+    let topic = |(id, count): AssignedTopic| TopicPartitions {
         topic_id: client.context.topic_ids.of(id),
         partitions: (0..count).collect(),
     };
@@ -121,7 +125,7 @@ async fn hear(client: &Client, request: Request, (client_id, host): (String, Str
         member_id: Some(id),
         member_epoch: heard.epoch,
         heartbeat_interval_ms: times.heartbeat_ms,
-        assignment: (heard.is_news || names_topics)
+        assignment: (heard.needs_assignment || names_topics)
             .then(|| Assignment { topic_partitions: assigned.into_iter().map(topic).collect() }),
         ..Response::default()
     })
@@ -156,7 +160,7 @@ fn described(client: &Client, id: &str) -> Result<DescribedGroup, Failure> {
     let (mut all, mut members) = (client.context.share_groups.members.lock(), Vec::new());
     let group = all.group(id, Instant::now());
     for (member_id, member) in group.iter().flat_map(|group| &group.members) {
-        let (Beat { client_id, host, rack_id, topics, assigned, .. }, mut topic_partitions) =
+        let (Heartbeat { client_id, host, rack_id, topics, assigned, .. }, mut topic_partitions) =
             (member.beat.clone(), Vec::new());
         for (stream, count) in assigned {
             let topic_id = client.context.topic_ids.of(stream);

@@ -16,7 +16,7 @@ const TOPIC_BYTES: usize = 48;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A topic with the number of its partitions.
-pub(crate) type Assigned = (StreamId, i32);
+pub(crate) type AssignedTopic = (StreamId, i32);
 
 #[derive(Debug, Default)]
 pub(crate) struct Members {
@@ -35,22 +35,22 @@ pub(crate) struct Member {
     pub(crate) epoch: i32,
     /// It passes too, because the answer with the present one may be lost.
     previous_epoch: i32,
-    pub(crate) beat: Beat,
+    pub(crate) beat: Heartbeat,
     _memory: Claim,
 }
 
 /// What the last heartbeat of a member has said, and what follows from it.
 #[derive(Clone, Debug)]
-pub(crate) struct Beat {
+pub(crate) struct Heartbeat {
     pub(crate) client_id: String,
     pub(crate) host: String,
     pub(crate) rack_id: Option<String>,
     pub(crate) topics: Vec<String>,
-    pub(crate) assigned: Vec<Assigned>,
-    pub(crate) session_end: Instant,
+    pub(crate) assigned: Vec<AssignedTopic>,
+    pub(crate) session_deadline: Instant,
 }
 
-impl Beat {
+impl Heartbeat {
     pub(crate) fn bytes(&self) -> usize {
         let texts = self.client_id.len() + self.host.len() + self.rack_id.as_ref().map_or(0, String::len);
         MEMBER_BYTES + texts + self.topics.iter().map(|topic| TOPIC_BYTES + topic.len()).sum::<usize>()
@@ -59,10 +59,10 @@ impl Beat {
 
 /// The answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct HeartbeatResult {
     pub(crate) epoch: i32,
     /// Whether the member may not know its assignment.
-    pub(crate) is_news: bool,
+    pub(crate) needs_assignment: bool,
 }
 
 impl Members {
@@ -71,7 +71,7 @@ impl Members {
         if self.swept_at.is_none_or(|at| now >= at + SWEEP_INTERVAL) {
             self.swept_at = Some(now);
             self.groups.retain(|_, group| {
-                group.members.retain(|_, member| now < member.beat.session_end);
+                group.members.retain(|_, member| now < member.beat.session_deadline);
                 !group.members.is_empty()
             });
         }
@@ -86,7 +86,14 @@ impl Members {
     }
 
     /// Takes a heartbeat whose epoch is checked. One with the epoch 0 joins.
-    pub(crate) fn hear(&mut self, group: &str, id: &str, epoch: i32, beat: Beat, memory: Claim) -> Heard {
+    pub(crate) fn apply_heartbeat(
+        &mut self,
+        group: &str,
+        id: &str,
+        epoch: i32,
+        beat: Heartbeat,
+        memory: Claim,
+    ) -> HeartbeatResult {
         let group = self.groups.entry(group.to_owned()).or_default();
         let before = group.members.remove(id).filter(|_| epoch > 0);
         let (present, previous_epoch) = match before {
@@ -97,7 +104,7 @@ impl Members {
             }
         };
         group.members.insert(id.to_owned(), Member { epoch: present, previous_epoch, beat, _memory: memory });
-        Heard { epoch: present, is_news: present != epoch }
+        HeartbeatResult { epoch: present, needs_assignment: present != epoch }
     }
 
     pub(crate) fn leave(&mut self, group: &str, id: &str) -> Result<(), ErrorCode> {
@@ -114,16 +121,29 @@ mod tests {
     #[test]
     fn a_member_learns_of_added_partitions_even_if_an_answer_is_lost_and_ends_when_it_is_silent() {
         let (groups, mut members, now) = (ShareGroups::new(), Members::default(), Instant::now());
-        let mut hear = |epoch, partitions| {
+        let mut apply_heartbeat = |epoch, partitions| {
             let ((client_id, host, rack_id, topics), assigned) =
                 (Default::default(), vec![(StreamId::new(1), partitions)]);
-            let beat = Beat { client_id, host, rack_id, topics, assigned, session_end: now + Duration::from_secs(45) };
-            let Heard { epoch, is_news } =
-                members.hear("g", "m", epoch, beat, groups.memory.try_take(None, 1).unwrap());
-            (epoch, is_news)
+            let beat = Heartbeat {
+                client_id,
+                host,
+                rack_id,
+                topics,
+                assigned,
+                session_deadline: now + Duration::from_secs(45),
+            };
+            let HeartbeatResult { epoch, needs_assignment } =
+                members.apply_heartbeat("g", "m", epoch, beat, groups.memory.try_take(None, 1).unwrap());
+            (epoch, needs_assignment)
         };
         assert_eq!(
-            [hear(0, 1), hear(1, 1), hear(1, 2), hear(1, 2), hear(2, 2)],
+            [
+                apply_heartbeat(0, 1),
+                apply_heartbeat(1, 1),
+                apply_heartbeat(1, 2),
+                apply_heartbeat(1, 2),
+                apply_heartbeat(2, 2)
+            ],
             [(1, true), (1, false), (2, true), (2, true), (2, false)]
         );
         assert_eq!(members.member("g", "m", 3, now).err(), Some(ErrorCode::FENCED_MEMBER_EPOCH));

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use liftbridge_broker::QueueMember;
+use liftbridge_broker::QueueWorker;
 use liftbridge_gate::Slot;
 use liftbridge_pool::Claim;
 use liftbridge_queues::StreamPartition;
@@ -19,11 +19,11 @@ pub(crate) struct SessionKey {
 
 #[derive(Debug)]
 pub(crate) struct ShareSession {
-    pub(crate) member: Arc<QueueMember>,
+    pub(crate) worker: Arc<QueueWorker>,
     pub(crate) connection: u64,
     /// The epoch of the next request.
     pub(crate) epoch: i32,
-    pub(crate) places: BTreeSet<StreamPartition>,
+    pub(crate) stream_partitions: BTreeSet<StreamPartition>,
     pub(crate) memory: Claim,
     pub(crate) _slot: Option<Slot>,
 }
@@ -51,7 +51,7 @@ impl Sessions {
         Some(session)
     }
 
-    pub(super) fn take_those_of(&mut self, connection: u64) -> Vec<ShareSession> {
+    pub(super) fn remove_by_connection(&mut self, connection: u64) -> Vec<ShareSession> {
         self.by_connection
             .remove(&connection)
             .into_iter()

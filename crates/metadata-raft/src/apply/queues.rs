@@ -11,7 +11,7 @@ impl ClusterState {
         if present.map_or(0, |present| present.version) != queue.version {
             return Err(Rejection::Stale);
         }
-        let growth = queue.places().saturating_sub(present.map_or(0, |present| present.places()));
+        let growth = queue.permits().saturating_sub(present.map_or(0, |present| present.permits()));
         if growth > 0 && !self.queues.share(queue.creator.as_ref()).allows(growth) {
             return Err(Rejection::TooManyQueues);
         }

@@ -9,10 +9,10 @@ use liftbridge_types::{GroupId, InvalidQueueSetting, Offset, PartitionId, QueueS
 use crate::command::QUEUES_MAX;
 
 /// So many first offsets take about as much memory as a queue without any.
-const STARTS_PER_PLACE: usize = 1000;
+const STARTS_PER_PERMIT: usize = 1000;
 
 /// The same for the groups of its owner.
-const GROUPS_PER_PLACE: usize = 32;
+const GROUPS_PER_PERMIT: usize = 32;
 
 /// The user with whose rights and quotas the servers copy the failed messages of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,11 +131,11 @@ impl Queue {
     }
 
     /// How many of the cluster's [`QUEUES_MAX`] places it takes.
-    pub(crate) fn places(&self) -> u64 {
+    pub(crate) fn permits(&self) -> u64 {
         let start_count: usize = self.streams.values().map(|stream| stream.starts.len()).sum();
         let group_count =
             if let Some(QueueOwner::Client(client)) = &self.assigned_owner { client.groups.len() } else { 0 };
-        (1 + start_count / STARTS_PER_PLACE + group_count / GROUPS_PER_PLACE) as u64
+        (1 + start_count / STARTS_PER_PERMIT + group_count / GROUPS_PER_PERMIT) as u64
     }
 }
 
@@ -150,7 +150,7 @@ pub struct Queues {
     /// Follows from `by_name`.
     by_id: BTreeMap<u64, Arc<Queue>>,
     /// Follows from `by_name`: the places of each owner.
-    places: BTreeMap<Option<Owner>, u64>,
+    permits: BTreeMap<Option<Owner>, u64>,
 }
 
 impl Queues {
@@ -171,18 +171,18 @@ impl Queues {
 
     /// The owner that takes the most places.
     pub fn largest_owner(&self) -> Option<&Owner> {
-        self.places.iter().filter(|(owner, _)| owner.is_some()).max_by_key(|(_, places)| **places)?.0.as_ref()
+        self.permits.iter().filter(|(owner, _)| owner.is_some()).max_by_key(|(_, permits)| **permits)?.0.as_ref()
     }
 
     /// An owner's part of the places.
     pub fn share(&self, owner: Option<&Owner>) -> Share {
-        let held = owner.and_then(|owner| self.places.get(&Some(owner.clone()))).copied().unwrap_or(0);
-        Share { size: QUEUES_MAX.into(), used: self.places.values().sum(), held }
+        let held = owner.and_then(|owner| self.permits.get(&Some(owner.clone()))).copied().unwrap_or(0);
+        Share { size: QUEUES_MAX.into(), used: self.permits.values().sum(), held }
     }
 
     pub(crate) fn insert(&mut self, queue: Queue) {
         self.remove(queue.id);
-        *self.places.entry(queue.creator.clone()).or_default() += queue.places();
+        *self.permits.entry(queue.creator.clone()).or_default() += queue.permits();
         let queue = Arc::new(queue);
         self.by_id.insert(queue.id, Arc::clone(&queue));
         self.by_name.insert(queue.name.clone(), queue);
@@ -191,9 +191,9 @@ impl Queues {
     pub(crate) fn remove(&mut self, id: u64) {
         let Some(removed) = self.by_id.remove(&id) else { return };
         self.by_name.remove(&removed.name);
-        match self.places.get_mut(&removed.creator) {
-            Some(places) if *places > removed.places() => *places -= removed.places(),
-            _ => drop(self.places.remove(&removed.creator)),
+        match self.permits.get_mut(&removed.creator) {
+            Some(permits) if *permits > removed.permits() => *permits -= removed.permits(),
+            _ => drop(self.permits.remove(&removed.creator)),
         }
     }
 }

@@ -8,9 +8,9 @@ use liftbridge_auth::Owner;
 use liftbridge_broker::{Batch, Classified as _};
 use liftbridge_proto::v1::{self, QueueAnswer, QueueStoreAction};
 use liftbridge_queues::{
-    AskProgress, ChangePartition, Changed, Handout, HandoutOutcome, Head, LedProgress, Original, Page, PartitionChange,
-    Progress, QueueError, SettleTickets, Settlement, State, StoreAction, StoreAnswer, StoreCall, StreamPartition, Take,
-    Verdict,
+    AskProgress, ChangePartition, Delivery, Head, LeaderProgress, OriginalMessage, Page, PartitionChange,
+    PartitionChanged, Progress, QueueError, RangeResult, SettleTickets, Settlement, State, StoreAction, StoreAnswer,
+    StoreCall, StreamPartition, Take, Verdict,
 };
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId, Timestamp};
 
@@ -60,14 +60,14 @@ impl WireCall for Take {
             v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms: millis(wait), holds_others }
         };
         |answer| answer.map_or_else(refused, |handouts| QueueAnswer {
-            handouts: handouts.into_iter().map(wire_handout).collect(),
+            handouts: handouts.into_iter().map(wire_delivery).collect(),
             ..QueueAnswer::default()
         });
         |_, v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms, holds_others }| {
             let (owner, bytes_max) = (owner.as_deref().and_then(Owner::parse), bytes_max.try_into().unwrap_or(usize::MAX));
             Ok(Self { queue, version, owner, limit, bytes_max, wait: Duration::from_millis(wait_ms), holds_others })
         };
-        |wire| unless_refused(wire, |wire| all(wire.handouts, handout));
+        |wire| unless_refused(wire, |wire| all(wire.handouts, delivery));
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
@@ -81,11 +81,11 @@ impl WireCall for SettleTickets {
             v1::QueueSettleRequest { queue, settlements: settlements.into_iter().map(wire_settlement).collect() }
         };
         |outcomes| {
-            let result = |it: HandoutOutcome| v1::RangeResult { over: wire_spans(it.over), is_in_doubt: it.is_in_doubt };
+            let result = |it: RangeResult| v1::RangeResult { over: wire_spans(it.expired), is_in_doubt: it.is_in_doubt };
             QueueAnswer { results: outcomes.into_iter().map(result).collect(), ..QueueAnswer::default() }
         };
         |_, wire| Ok(Self { queue: wire.queue, settlements: all(wire.settlements, settlement)? });
-        |wire| all(wire.results, |it| Ok(HandoutOutcome { over: spans(it.over), is_in_doubt: it.is_in_doubt }));
+        |wire| all(wire.results, |it| Ok(RangeResult { expired: spans(it.over), is_in_doubt: it.is_in_doubt }));
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
@@ -95,13 +95,13 @@ impl WireCall for SettleTickets {
 
 impl WireCall for AskProgress {
     wire! { QueueProgressRequest -> QueueAnswer;
-        |Self { queue, wakes }| v1::QueueProgressRequest { queue, wakes };
-        |LedProgress { partitions, members, trouble }| {
+        |Self { queue, activates }| v1::QueueProgressRequest { queue, wakes: activates };
+        |LeaderProgress { partitions, workers, trouble }| {
             let progress = partitions.into_iter().map(wire_progress).collect();
-            QueueAnswer { progress, members, trouble, ..QueueAnswer::default() }
+            QueueAnswer { progress, members: workers, trouble, ..QueueAnswer::default() }
         };
-        |_, v1::QueueProgressRequest { queue, wakes }| Ok(Self { queue, wakes });
-        |wire| Ok(LedProgress { partitions: all(wire.progress, progress)?, members: wire.members, trouble: wire.trouble });
+        |_, v1::QueueProgressRequest { queue, wakes: activates }| Ok(Self { queue, activates });
+        |wire| Ok(LeaderProgress { partitions: all(wire.progress, progress)?, workers: wire.members, trouble: wire.trouble });
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
@@ -111,21 +111,21 @@ impl WireCall for AskProgress {
 
 impl WireCall for ChangePartition {
     wire! { QueueChangeRequest -> QueueAnswer;
-        |Self { queue, version, place, change }| {
+        |Self { queue, version, stream_partition, change }| {
             let (seek, originals) = match change {
                 PartitionChange::Seek(offset) => (Some(offset.get()), Vec::new()),
-                PartitionChange::Reopen(originals) => (None, wire_originals(originals)),
+                PartitionChange::Redeliver(originals) => (None, wire_originals(originals)),
             };
-            let (stream_id, partition) = (place.stream.get(), place.partition.get());
+            let (stream_id, partition) = (stream_partition.stream.get(), stream_partition.partition.get());
             v1::QueueChangeRequest { queue, version, stream_id, partition, seek, originals }
         };
         |answer| answer.map_or_else(refused, |it| QueueAnswer { gone: wire_originals(it.gone), ..QueueAnswer::default() });
         |_, wire| {
-            let reopen = || PartitionChange::Reopen(originals(wire.originals));
-            let change = wire.seek.map(Offset::new).map_or_else(reopen, PartitionChange::Seek);
-            Ok(Self { queue: wire.queue, version: wire.version, place: place(wire.stream_id, wire.partition)?, change })
+            let redeliver = || PartitionChange::Redeliver(originals(wire.originals));
+            let change = wire.seek.map(Offset::new).map_or_else(redeliver, PartitionChange::Seek);
+            Ok(Self { queue: wire.queue, version: wire.version, stream_partition: stream_partition(wire.stream_id, wire.partition)?, change })
         };
-        |wire| unless_refused(wire, |wire| Ok(Changed { gone: originals(wire.gone) }));
+        |wire| unless_refused(wire, |wire| Ok(PartitionChanged { gone: originals(wire.gone) }));
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
@@ -145,7 +145,7 @@ fn unless_refused<T>(
 ) -> Result<Result<T, QueueError>, Malformed> {
     let Some(v1::QueueRefusal { reason, text }) = wire.refusal.take() else { return read(wire).map(Ok) };
     let known =
-        [QueueError::HasMembers, QueueError::Full(text.clone())].into_iter().find(|it| it.class().reason == reason);
+        [QueueError::HasWorkers, QueueError::Full(text.clone())].into_iter().find(|it| it.class().reason == reason);
     Ok(Err(known.unwrap_or(QueueError::Unavailable(text))))
 }
 
@@ -157,7 +157,7 @@ fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-fn place(stream: u64, partition: u32) -> Result<StreamPartition, Malformed> {
+fn stream_partition(stream: u64, partition: u32) -> Result<StreamPartition, Malformed> {
     let partition = PartitionId::new(partition).ok_or(Malformed { field: "partition" })?;
     Ok(StreamPartition { stream: StreamId::new(stream), partition })
 }
@@ -176,14 +176,38 @@ fn state(wire: v1::QueueStateChange) -> Result<State, Malformed> {
 }
 
 fn wire_progress(
-    Progress { head, oldest, given, waiting, leaving, open_since, trouble }: Progress,
+    Progress { head, oldest, in_flight, waiting, dead_lettering, pending_since, trouble }: Progress,
 ) -> v1::QueueProgress {
-    v1::QueueProgress { head: head.encode().into(), oldest: oldest.get(), given, waiting, leaving, open_since, trouble }
+    v1::QueueProgress {
+        head: head.encode().into(),
+        oldest: oldest.get(),
+        given: in_flight,
+        waiting,
+        leaving: dead_lettering,
+        open_since: pending_since,
+        trouble,
+    }
 }
 
 fn progress(wire: v1::QueueProgress) -> Result<Progress, Malformed> {
-    let v1::QueueProgress { head: bytes, oldest, given, waiting, leaving, open_since, trouble } = wire;
-    Ok(Progress { head: head(&bytes)?, oldest: Offset::new(oldest), given, waiting, leaving, open_since, trouble })
+    let v1::QueueProgress {
+        head: bytes,
+        oldest,
+        given: in_flight,
+        waiting,
+        leaving: dead_lettering,
+        open_since: pending_since,
+        trouble,
+    } = wire;
+    Ok(Progress {
+        head: head(&bytes)?,
+        oldest: Offset::new(oldest),
+        in_flight,
+        waiting,
+        dead_lettering,
+        pending_since,
+        trouble,
+    })
 }
 
 fn wire_spans(ranges: Vec<Range<Offset>>) -> Vec<v1::OffsetSpan> {
@@ -194,38 +218,41 @@ fn spans(wires: Vec<v1::OffsetSpan>) -> Vec<Range<Offset>> {
     wires.into_iter().map(|span| Offset::new(span.start)..Offset::new(span.end)).collect()
 }
 
-fn wire_handout(Handout { place, batch, offsets, tries, serial, is_alone }: Handout) -> v1::QueueHandout {
-    let (stream_id, partition, batch) = (place.stream.get(), place.partition.get(), batch.bytes().clone());
+fn wire_delivery(
+    Delivery { stream_partition, batch, offsets, tries, serial, is_suspect }: Delivery,
+) -> v1::QueueHandout {
+    let (stream_id, partition, batch) =
+        (stream_partition.stream.get(), stream_partition.partition.get(), batch.bytes().clone());
     v1::QueueHandout {
         stream_id,
         partition,
         offsets: wire_spans(offsets),
         tries: tries.into(),
         serial,
-        is_alone,
+        is_alone: is_suspect,
         batch,
     }
 }
 
-fn handout(wire: v1::QueueHandout) -> Result<Handout, Malformed> {
-    Ok(Handout {
-        place: place(wire.stream_id, wire.partition)?,
+fn delivery(wire: v1::QueueHandout) -> Result<Delivery, Malformed> {
+    Ok(Delivery {
+        stream_partition: stream_partition(wire.stream_id, wire.partition)?,
         batch: Batch::verify(&wire.batch).map_err(|_| Malformed { field: "batch" })?,
         offsets: spans(wire.offsets),
         tries: wire.tries.try_into().map_err(|_| Malformed { field: "tries" })?,
         serial: wire.serial,
-        is_alone: wire.is_alone,
+        is_suspect: wire.is_alone,
     })
 }
 
-fn wire_settlement(Settlement { place, offsets, serial, verdict }: Settlement) -> v1::QueueSettlement {
+fn wire_settlement(Settlement { stream_partition, offsets, serial, verdict }: Settlement) -> v1::QueueSettlement {
     let name = verdict.name().to_owned();
     let (error, delay) = match verdict {
         Verdict::Retry { error, delay } => (error, delay),
         Verdict::Reject { error, .. } => (error, None),
         Verdict::Ack | Verdict::Extend | Verdict::Release => (String::new(), None),
     };
-    let (stream_id, partition) = (place.stream.get(), place.partition.get());
+    let (stream_id, partition) = (stream_partition.stream.get(), stream_partition.partition.get());
     let (start, end, delay_ms) = (offsets.start.get(), offsets.end.get(), delay.map(millis));
     v1::QueueSettlement { stream_id, partition, start, end, serial, verdict: name, error, delay_ms }
 }
@@ -233,20 +260,20 @@ fn wire_settlement(Settlement { place, offsets, serial, verdict }: Settlement) -
 fn settlement(wire: v1::QueueSettlement) -> Result<Settlement, Malformed> {
     let verdict = Verdict::named(&wire.verdict, &wire.error, wire.delay_ms.map(Duration::from_millis));
     Ok(Settlement {
-        place: place(wire.stream_id, wire.partition)?,
+        stream_partition: stream_partition(wire.stream_id, wire.partition)?,
         offsets: Offset::new(wire.start)..Offset::new(wire.end),
         serial: wire.serial,
         verdict: verdict.map_err(|_| Malformed { field: "verdict" })?,
     })
 }
 
-fn wire_originals(originals: Vec<Original>) -> Vec<v1::QueueOriginal> {
+fn wire_originals(originals: Vec<OriginalMessage>) -> Vec<v1::QueueOriginal> {
     originals.into_iter().map(|it| v1::QueueOriginal { offset: it.offset.get(), time: it.time.as_nanos() }).collect()
 }
 
-fn originals(wires: Vec<v1::QueueOriginal>) -> Vec<Original> {
+fn originals(wires: Vec<v1::QueueOriginal>) -> Vec<OriginalMessage> {
     wires
         .into_iter()
-        .map(|it| Original { offset: Offset::new(it.offset), time: Timestamp::from_nanos(it.time) })
+        .map(|it| OriginalMessage { offset: Offset::new(it.offset), time: Timestamp::from_nanos(it.time) })
         .collect()
 }

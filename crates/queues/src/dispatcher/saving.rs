@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Dispatcher;
-use crate::state::{Head, Open, Page, State, StreamPartition};
+use crate::state::{Head, Page, PendingRange, State, StreamPartition};
 
 /// Stands for the changes of a partition up to one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    place: StreamPartition,
+    stream_partition: StreamPartition,
     term: u64,
     write: u64,
 }
@@ -19,12 +19,12 @@ pub(super) struct Writes {
     count: u64,
     /// The partitions for the next write.
     wanted: BTreeSet<StreamPartition>,
-    under_way: BTreeMap<StreamPartition, Written>,
+    under_way: BTreeMap<StreamPartition, PartitionWrite>,
 }
 
 /// What the write under way has of a partition.
 #[derive(Debug)]
-struct Written {
+struct PartitionWrite {
     pages: BTreeSet<u64>,
     done_count: u64,
 }
@@ -34,39 +34,39 @@ impl Writes {
         self.wanted.is_empty() && self.under_way.is_empty()
     }
 
-    pub(super) fn forget(&mut self, place: StreamPartition) {
-        self.wanted.remove(&place);
-        self.under_way.remove(&place);
+    pub(super) fn forget(&mut self, stream_partition: StreamPartition) {
+        self.wanted.remove(&stream_partition);
+        self.under_way.remove(&stream_partition);
     }
 }
 
 impl Dispatcher {
     /// Puts a partition into the next write, and returns the number of that write.
-    pub(super) fn save(&mut self, place: StreamPartition) -> u64 {
-        self.writes.wanted.insert(place);
+    pub(super) fn save(&mut self, stream_partition: StreamPartition) -> u64 {
+        self.writes.wanted.insert(stream_partition);
         self.writes.count + 1
     }
 
     /// These messages, which were taken out of the open ranges, are done. Returns the head for counting them.
-    pub(super) fn finish(&mut self, place: StreamPartition, open: &Open) -> &mut Head {
-        self.save(place);
-        let partition = self.touch(place, &open.offsets);
-        partition.unsaved_count += open.count();
+    pub(super) fn finish(&mut self, stream_partition: StreamPartition, pending: &PendingRange) -> &mut Head {
+        self.save(stream_partition);
+        let partition = self.mark_dirty(stream_partition, &pending.offsets);
+        partition.unsaved_count += pending.count();
         &mut partition.head
     }
 
     /// The receipt for all changes of a partition so far. `None` if they are committed.
-    pub fn receipt(&self, place: StreamPartition) -> Option<Receipt> {
-        let write = match self.writes.wanted.contains(&place) {
+    pub fn receipt(&self, stream_partition: StreamPartition) -> Option<Receipt> {
+        let write = match self.writes.wanted.contains(&stream_partition) {
             true => self.writes.count + 1,
-            false => self.writes.under_way.get(&place).map(|_| self.writes.count)?,
+            false => self.writes.under_way.get(&stream_partition).map(|_| self.writes.count)?,
         };
-        Some(Receipt { place, term: self.head(place)?.term, write })
+        Some(Receipt { stream_partition, term: self.head(stream_partition)?.term, write })
     }
 
     /// Whether the changes are committed. `None` while that is open. `false` = this server will never learn it.
-    pub fn is_saved(&self, Receipt { place, term, write }: Receipt) -> Option<bool> {
-        match self.partitions.get(&place).filter(|partition| partition.head.term == term) {
+    pub fn is_saved(&self, Receipt { stream_partition, term, write }: Receipt) -> Option<bool> {
+        match self.partitions.get(&stream_partition).filter(|partition| partition.head.term == term) {
             Some(partition) => (partition.saved_write >= write).then_some(true),
             None => Some(false),
         }
@@ -81,16 +81,25 @@ impl Dispatcher {
     pub fn begin_write(&mut self) -> Vec<State> {
         self.writes.count += 1;
         let mut states = Vec::new();
-        for place in std::mem::take(&mut self.writes.wanted) {
-            let Some(partition) = self.partitions.get_mut(&place) else { continue };
+        for stream_partition in std::mem::take(&mut self.writes.wanted) {
+            let Some(partition) = self.partitions.get_mut(&stream_partition) else { continue };
             let pages = std::mem::take(&mut partition.changed_pages);
             let page = |&number: &u64| {
                 let span = Page::span(number);
-                Page { number, open: self.open.overlapping(place, &span).filter_map(|it| it.within(&span)).collect() }
+                Page {
+                    number,
+                    pending: self
+                        .pending
+                        .overlapping(stream_partition, &span)
+                        .filter_map(|it| it.within(&span))
+                        .collect(),
+                }
             };
             partition.head.write += 1;
             states.push(State { head: partition.head, pages: pages.iter().map(page).collect() });
-            self.writes.under_way.insert(place, Written { pages, done_count: partition.unsaved_count });
+            self.writes
+                .under_way
+                .insert(stream_partition, PartitionWrite { pages, done_count: partition.unsaved_count });
         }
         states
     }
@@ -98,17 +107,17 @@ impl Dispatcher {
     /// Ends the write under way. `stored` has the partitions that the store has taken. It has given the other ones to
     /// another leader. `None` = the outcome is not known, so the next write has these changes again.
     pub fn end_write(&mut self, stored: Option<&BTreeSet<StreamPartition>>) {
-        for (place, Written { pages, done_count }) in std::mem::take(&mut self.writes.under_way) {
-            let Some(partition) = self.partitions.get_mut(&place) else { continue };
-            match stored.map(|stored| stored.contains(&place)) {
+        for (stream_partition, PartitionWrite { pages, done_count }) in std::mem::take(&mut self.writes.under_way) {
+            let Some(partition) = self.partitions.get_mut(&stream_partition) else { continue };
+            match stored.map(|stored| stored.contains(&stream_partition)) {
                 Some(true) => {
                     (partition.saved_write, partition.head.confirmed) = (self.writes.count, partition.head.write);
                     partition.unsaved_count -= done_count;
                 }
-                Some(false) => self.unload(place),
+                Some(false) => self.unload(stream_partition),
                 None => {
                     partition.changed_pages.extend(pages);
-                    self.save(place);
+                    self.save(stream_partition);
                 }
             }
         }

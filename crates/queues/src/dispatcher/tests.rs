@@ -13,7 +13,7 @@ use crate::error::QueueError;
 use crate::state::{Reason, StateId};
 use crate::ticket::{Settlement, Verdict};
 
-fn place(partition: u32) -> StreamPartition {
+fn stream_partition(partition: u32) -> StreamPartition {
     StreamPartition { stream: StreamId::new(1), partition: PartitionId::new(partition).unwrap() }
 }
 
@@ -22,7 +22,11 @@ fn span(range: Range<u64>) -> Range<Offset> {
 }
 
 fn head(partition: u32, epoch: u64) -> Head {
-    Head::new(StateId { queue: 1, generation: 1, place: place(partition) }, LeaderEpoch::new(epoch), Offset::ZERO)
+    Head::new(
+        StateId { queue: 1, generation: 1, stream_partition: stream_partition(partition) },
+        LeaderEpoch::new(epoch),
+        Offset::ZERO,
+    )
 }
 
 fn settings(texts: &[(&str, &str)]) -> QueueSettings {
@@ -35,7 +39,7 @@ fn settings(texts: &[(&str, &str)]) -> QueueSettings {
 fn queue(texts: &[(&str, &str)]) -> Dispatcher {
     let mut queue = Dispatcher::new(settings(texts), 0);
     queue.load(State { head: head(0, 1), pages: Vec::new() }, Offset::MAX);
-    queue.note_end(place(0), Offset::new(100));
+    queue.set_readable_end(stream_partition(0), Offset::new(100));
     queue
 }
 
@@ -44,49 +48,54 @@ fn retry() -> Verdict {
 }
 
 impl Dispatcher {
-    fn member(&mut self) -> MemberId {
-        self.join(String::new(), Interest::StreamsAt(1), true)
+    fn worker(&mut self) -> WorkerId {
+        self.join(String::new(), Assignment::StreamsAt(1), true)
     }
 
-    fn take(&mut self, member: MemberId, limit: u64) -> Option<Given> {
-        let offer = self.offer(member, &[])?;
-        self.give(member, &offer, std::slice::from_ref(&offer.offsets), Offset::MAX, limit)
+    fn take(&mut self, worker: WorkerId, limit: u64) -> Option<DeliveredOffsets> {
+        let offer = self.offer(worker, &[])?;
+        self.deliver(worker, &offer, std::slice::from_ref(&offer.offsets), Offset::MAX, limit)
     }
 
-    fn taken(&mut self, member: MemberId, limit: u64) -> Option<(Range<u64>, u16)> {
-        self.take(member, limit).map(|it| (it.offsets[0].start.get()..it.offsets[0].end.get(), it.tries))
+    fn taken(&mut self, worker: WorkerId, limit: u64) -> Option<(Range<u64>, u16)> {
+        self.take(worker, limit).map(|it| (it.offsets[0].start.get()..it.offsets[0].end.get(), it.tries))
     }
 
     /// Returns whether the ticket has counted.
-    fn answer(&mut self, given: &Given, verdict: Verdict) -> bool {
-        let settlement =
-            Settlement { place: place(0), offsets: given.offsets[0].clone(), serial: given.serial, verdict };
-        self.settle(&settlement).over.is_empty()
+    fn answer(&mut self, given: &DeliveredOffsets, verdict: Verdict) -> bool {
+        let settlement = Settlement {
+            stream_partition: stream_partition(0),
+            offsets: given.offsets[0].clone(),
+            serial: given.serial,
+            verdict,
+        };
+        self.settle(&settlement).expired.is_empty()
     }
 
     fn commit(&mut self) {
-        let places = BTreeSet::from_iter(self.begin_write().iter().map(|state| state.head.id.place));
-        self.end_write(Some(&places));
+        let stream_partitions =
+            BTreeSet::from_iter(self.begin_write().iter().map(|state| state.head.id.stream_partition));
+        self.end_write(Some(&stream_partitions));
     }
 
     fn totals(&self) -> crate::Totals {
-        self.head(place(0)).unwrap().totals
+        self.head(stream_partition(0)).unwrap().totals
     }
 }
 
 #[test]
 fn a_retry_comes_after_its_delay_and_before_new_messages() {
     let mut queue = queue(&[("retry", "1s,10s")]);
-    let (member, mut now) = (queue.member(), 0);
-    let mut given = queue.take(member, 1).unwrap();
+    let (worker, mut now) = (queue.worker(), 0);
+    let mut given = queue.take(worker, 1).unwrap();
     for (tries, delay) in [(2, 1000), (3, 10_000), (4, 10_000)] {
         queue.answer(&given, retry());
         let due = queue.deadline().unwrap();
         assert!((delay..=delay * 6 / 5 + 1).contains(&(due - now)), "{due}");
-        queue.pass_time(due - 1);
-        assert!(queue.offer(member, &[]).unwrap().is_new);
-        queue.pass_time(due);
-        (given, now) = (queue.take(member, 5).unwrap(), due);
+        queue.advance_time(due - 1);
+        assert!(queue.offer(worker, &[]).unwrap().is_new);
+        queue.advance_time(due);
+        (given, now) = (queue.take(worker, 5).unwrap(), due);
         assert_eq!((&given.offsets[..], given.tries), (&[span(0..1)][..], tries));
     }
 }
@@ -94,11 +103,11 @@ fn a_retry_comes_after_its_delay_and_before_new_messages() {
 #[test]
 fn a_late_ack_counts_until_the_message_is_given_again() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let [first, second] = [(); 2].map(|()| queue.take(member, 1).unwrap());
-    queue.pass_time(30_000);
+    let worker = queue.worker();
+    let [first, second] = [(); 2].map(|()| queue.take(worker, 1).unwrap());
+    queue.advance_time(30_000);
     assert!(!queue.answer(&second, Verdict::Extend));
-    let again = queue.take(member, 1).unwrap();
+    let again = queue.take(worker, 1).unwrap();
     assert!(!queue.answer(&first, Verdict::Ack));
     assert!(queue.answer(&second, Verdict::Ack) && queue.answer(&again, Verdict::Ack));
     assert!(!queue.answer(&again, Verdict::Ack));
@@ -107,19 +116,19 @@ fn a_late_ack_counts_until_the_message_is_given_again() {
 #[test]
 fn a_release_takes_the_try_back_and_ends_the_ticket() {
     let mut queue = queue(&[("tries", "1")]);
-    let member = queue.member();
-    let given = queue.take(member, 3).unwrap();
+    let worker = queue.worker();
+    let given = queue.take(worker, 3).unwrap();
     queue.answer(&given, Verdict::Release);
-    assert_eq!(queue.taken(member, 9), Some((0..3, 1)));
+    assert_eq!(queue.taken(worker, 9), Some((0..3, 1)));
     assert!(!queue.answer(&given, Verdict::Ack));
 }
 
 #[test]
 fn an_extension_begins_the_lock_anew() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let given = queue.take(member, 1).unwrap();
-    queue.pass_time(20_000);
+    let worker = queue.worker();
+    let given = queue.take(worker, 1).unwrap();
+    queue.advance_time(20_000);
     queue.answer(&given, Verdict::Extend);
     assert_eq!(queue.deadline(), Some(50_000));
 }
@@ -128,17 +137,17 @@ fn an_extension_begins_the_lock_anew() {
 fn a_message_that_kills_its_reader_dies_alone() {
     for tries in ["2", "3", "5"] {
         let mut queue = queue(&[("tries", tries)]);
-        let mut member = queue.member();
-        while let Some(given) = queue.take(member, 10) {
+        let mut worker = queue.worker();
+        while let Some(given) = queue.take(worker, 10) {
             if given.offsets[0].contains(&Offset::new(13)) {
-                queue.leave(member, Parting::Vanishes);
-                member = queue.member();
+                queue.leave(worker, LeaveReason::Disconnected);
+                worker = queue.worker();
             } else {
                 queue.answer(&given, Verdict::Ack);
             }
         }
         queue.commit();
-        let dead = Vec::from_iter(queue.leaving(None).map(|it| (it.offsets, it.tries.to_string())));
+        let dead = Vec::from_iter(queue.dead_lettering(None).map(|it| (it.offsets, it.tries.to_string())));
         assert_eq!((dead, queue.totals().acked), (vec![(span(13..14), tries.to_owned())], 99));
     }
 }
@@ -146,12 +155,12 @@ fn a_message_that_kills_its_reader_dies_alone() {
 #[test]
 fn one_busy_member_is_drained_for_a_suspect_and_the_others_go_on() {
     let mut queue = queue(&[]);
-    let [one, other] = [(); 2].map(|()| queue.member());
-    let held = [one, other].map(|member| queue.take(member, 1).unwrap());
+    let [one, other] = [(); 2].map(|()| queue.worker());
+    let held = [one, other].map(|worker| queue.take(worker, 1).unwrap());
     for _ in 0..2 {
-        let killed = queue.member();
+        let killed = queue.worker();
         queue.take(killed, 1);
-        queue.leave(killed, Parting::Vanishes);
+        queue.leave(killed, LeaveReason::Disconnected);
     }
     assert_eq!((queue.taken(one, 1), queue.taken(other, 1)), (None, Some((3..4, 1))));
     queue.answer(&held[0], Verdict::Ack);
@@ -161,94 +170,97 @@ fn one_busy_member_is_drained_for_a_suspect_and_the_others_go_on() {
 #[test]
 fn a_message_is_copied_only_after_it_is_stored_as_leaving() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let given = queue.take(member, 1).unwrap();
+    let worker = queue.worker();
+    let given = queue.take(worker, 1).unwrap();
     queue.answer(&given, Verdict::Reject { error: "bad".to_owned(), reason: Reason::Rejected });
     queue.begin_write();
     queue.end_write(None);
-    assert_eq!(queue.leaving(None).next(), None);
+    assert_eq!(queue.dead_lettering(None).next(), None);
     queue.commit();
-    let leaving = queue.leaving(None).next().unwrap();
-    assert_eq!((leaving.death.error.as_str(), queue.progress()[0].oldest), ("bad", Offset::ZERO));
-    queue.end_leaving(&leaving, Fate::Copied);
+    let dead_lettering = queue.dead_lettering(None).next().unwrap();
+    assert_eq!((dead_lettering.final_failure.error.as_str(), queue.progress()[0].oldest), ("bad", Offset::ZERO));
+    queue.finish_dead_lettering(&dead_lettering, DeadLetterResult::Copied);
     assert_eq!((queue.totals().dead, queue.progress()[0].oldest), ([0, 1, 0], Offset::new(1)));
 }
 
 #[test]
 fn a_replay_that_overtakes_the_end_of_leaving_is_not_lost() {
     let mut queue = queue(&[("tries", "1")]);
-    let member = queue.member();
-    let given = queue.take(member, 1).unwrap();
+    let worker = queue.worker();
+    let given = queue.take(worker, 1).unwrap();
     queue.answer(&given, retry());
     queue.commit();
-    let leaving = queue.leaving(None).next().unwrap();
-    queue.reopen(place(0), &[Offset::ZERO]).unwrap();
-    queue.end_leaving(&leaving, Fate::Copied);
-    assert_eq!(queue.taken(member, 9), Some((0..1, 1)));
+    let dead_lettering = queue.dead_lettering(None).next().unwrap();
+    queue.redeliver(stream_partition(0), &[Offset::ZERO]).unwrap();
+    queue.finish_dead_lettering(&dead_lettering, DeadLetterResult::Copied);
+    assert_eq!(queue.taken(worker, 9), Some((0..1, 1)));
 }
 
 #[test]
 fn at_a_limit_only_retries_are_given_and_the_progress_says_why() {
     let mut queue = queue(&[("open-max", "4")]);
-    let member = queue.member();
-    let [acked, failed] = [3, 9].map(|limit| queue.take(member, limit).unwrap());
+    let worker = queue.worker();
+    let [acked, failed] = [3, 9].map(|limit| queue.take(worker, limit).unwrap());
     queue.answer(&acked, Verdict::Ack);
-    assert_eq!(queue.taken(member, 9), None, "the acks are not stored");
+    assert_eq!(queue.taken(worker, 9), None, "the acks are not stored");
     assert!(queue.progress()[0].trouble.as_ref().unwrap().contains("`open-max`"));
     queue.commit();
-    queue.set_room(0);
+    queue.set_free_bytes(0);
     queue.answer(&failed, retry());
-    assert_eq!((queue.taken(member, 9), queue.taken(member, 9)), (Some((3..4, 2)), None));
+    assert_eq!((queue.taken(worker, 9), queue.taken(worker, 9)), (Some((3..4, 2)), None));
     assert!(queue.progress()[0].trouble.as_ref().unwrap().contains("`limits.queues.bytes`"));
 }
 
 #[test]
 fn offsets_without_a_message_are_done_and_only_removed_messages_are_missed() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let offer = queue.offer(member, &[]).unwrap();
-    queue.miss(&offer, Offset::new(10));
-    let offer = queue.offer(member, &[]).unwrap();
-    let given = queue.give(member, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
+    let worker = queue.worker();
+    let offer = queue.offer(worker, &[]).unwrap();
+    queue.skip_removed(&offer, Offset::new(10));
+    let offer = queue.offer(worker, &[]).unwrap();
+    let given = queue.deliver(worker, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
     assert_eq!(given.offsets, [span(10..12), span(20..23)]);
     queue.answer(&given, retry());
-    let offer = queue.offer(member, &[]).unwrap();
-    assert_eq!(queue.give(member, &offer, &[span(11..12)], Offset::new(40), 5).unwrap().offsets, [span(11..12)]);
-    assert_eq!((queue.totals().missed, queue.progress()[0].open_count()), (11, 4));
+    let offer = queue.offer(worker, &[]).unwrap();
+    assert_eq!(queue.deliver(worker, &offer, &[span(11..12)], Offset::new(40), 5).unwrap().offsets, [span(11..12)]);
+    assert_eq!((queue.totals().missed, queue.progress()[0].pending_count()), (11, 4));
 }
 
 #[test]
 fn a_retry_that_cannot_be_read_holds_up_no_other_message() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let given = queue.take(member, 1).unwrap();
+    let worker = queue.worker();
+    let given = queue.take(worker, 1).unwrap();
     queue.answer(&given, retry());
-    let offer = queue.offer(member, &[]).unwrap();
+    let offer = queue.offer(worker, &[]).unwrap();
     queue.postpone(&offer, Duration::from_secs(1), Some("damaged".to_owned()));
-    assert_eq!(queue.taken(member, 1), Some((1..2, 1)));
-    queue.pass_time(1000);
-    assert_eq!(queue.taken(member, 1), Some((0..1, 2)));
+    assert_eq!(queue.taken(worker, 1), Some((1..2, 1)));
+    queue.advance_time(1000);
+    assert_eq!(queue.taken(worker, 1), Some((0..1, 2)));
 }
 
 #[test]
 fn the_acks_of_a_share_consumer_count_together_or_not_at_all() {
     let mut queue = queue(&[]);
-    let [one, other] = [(); 2].map(|()| queue.member());
-    [one, other].iter().for_each(|member| drop(queue.take(*member, 5)));
+    let [one, other] = [(); 2].map(|()| queue.worker());
+    [one, other].iter().for_each(|worker| drop(queue.take(*worker, 5)));
     let acks = |range| [(span(0..2), Verdict::Ack), (span(range), Verdict::Ack)];
-    assert_eq!(queue.settle_held(one, place(0), &acks(2..6)), Err(NotHeld::Over));
+    assert_eq!(queue.settle_held(one, stream_partition(0), &acks(2..6)), Err(NotHeld::Expired));
     assert_eq!(queue.totals().acked, 0);
-    assert!(queue.settle_held(one, place(0), &acks(2..5)).is_ok());
-    assert!(queue.settle_held(other, place(0), &acks(4..10)).is_ok(), "offsets before the oldest open one pass");
+    assert!(queue.settle_held(one, stream_partition(0), &acks(2..5)).is_ok());
+    assert!(
+        queue.settle_held(other, stream_partition(0), &acks(4..10)).is_ok(),
+        "offsets before the oldest open one pass"
+    );
     assert_eq!(queue.totals().acked, 10);
 }
 
 #[test]
 fn a_message_wakes_only_the_first_member_that_reads_its_partition() {
     let mut queue = queue(&[]);
-    let elsewhere = queue.join(String::new(), Interest::Partitions([place(1)].into()), true);
-    let [first, second] = [(); 2].map(|()| queue.member());
-    [elsewhere, first, second].iter().for_each(|member| queue.wait(*member));
+    let elsewhere = queue.join(String::new(), Assignment::Partitions([stream_partition(1)].into()), true);
+    let [first, second] = [(); 2].map(|()| queue.worker());
+    [elsewhere, first, second].iter().for_each(|worker| queue.wait(*worker));
     assert_eq!(queue.next_to_wake(), Some(first));
     queue.take(first, 100);
     assert_eq!(queue.next_to_wake(), None);
@@ -258,40 +270,40 @@ fn a_message_wakes_only_the_first_member_that_reads_its_partition() {
 fn partitions_take_turns() {
     let mut queue = queue(&[]);
     queue.load(State { head: head(1, 1), pages: Vec::new() }, Offset::MAX);
-    queue.note_end(place(1), Offset::new(100));
-    let member = queue.member();
+    queue.set_readable_end(stream_partition(1), Offset::new(100));
+    let worker = queue.worker();
     let order = [(); 3].map(|()| {
-        let place = queue.offer(member, &[]).unwrap().place;
-        queue.take(member, 1).map(|_| place)
+        let stream_partition = queue.offer(worker, &[]).unwrap().stream_partition;
+        queue.take(worker, 1).map(|_| stream_partition)
     });
-    assert_eq!(order, [0, 1, 0].map(|partition| Some(place(partition))));
+    assert_eq!(order, [0, 1, 0].map(|partition| Some(stream_partition(partition))));
 }
 
 #[test]
 fn a_seek_needs_a_queue_without_members() {
     let mut queue = queue(&[]);
-    let member = queue.member();
-    let given = queue.take(member, 50).unwrap();
-    assert_eq!(queue.seek(place(0), Offset::new(20)), Err(QueueError::HasMembers));
-    queue.leave(member, Parting::KeepsLocks);
-    queue.seek(place(0), Offset::new(20)).unwrap();
-    let member = queue.member();
-    assert_eq!(queue.taken(member, 9), Some((20..29, 1)));
+    let worker = queue.worker();
+    let given = queue.take(worker, 50).unwrap();
+    assert_eq!(queue.seek(stream_partition(0), Offset::new(20)), Err(QueueError::HasWorkers));
+    queue.leave(worker, LeaveReason::KeepsLocks);
+    queue.seek(stream_partition(0), Offset::new(20)).unwrap();
+    let worker = queue.worker();
+    assert_eq!(queue.taken(worker, 9), Some((20..29, 1)));
     assert!(!queue.answer(&given, Verdict::Ack));
 }
 
 #[test]
 fn a_new_leader_forgets_what_its_log_has_lost_and_does_not_wait_for_its_slow_clock() {
     let mut before = queue(&[("retry", "10s")]);
-    before.pass_time(3_600_000);
-    let member = before.member();
-    let given = before.take(member, 50).unwrap();
+    before.advance_time(3_600_000);
+    let worker = before.worker();
+    let given = before.take(worker, 50).unwrap();
     before.answer(&given, retry());
 
     let mut queue = Dispatcher::new(settings(&[]), 0);
     queue.load(before.begin_write().remove(0), Offset::new(30));
-    queue.note_end(place(0), Offset::new(100));
-    queue.pass_time(12_000);
-    let member = queue.member();
-    assert_eq!((queue.taken(member, 99), queue.taken(member, 99)), (Some((0..30, 2)), Some((30..100, 1))));
+    queue.set_readable_end(stream_partition(0), Offset::new(100));
+    queue.advance_time(12_000);
+    let worker = queue.worker();
+    assert_eq!((queue.taken(worker, 99), queue.taken(worker, 99)), (Some((0..30, 2)), Some((30..100, 1))));
 }

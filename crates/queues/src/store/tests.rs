@@ -4,18 +4,18 @@ use liftbridge_types::{LeaderEpoch, Message, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::{Death, Open, Reason, Totals};
+use crate::state::{FinalFailure, PendingRange, Reason, Totals};
 
 fn claim(queue: u64, epoch: u64) -> Head {
-    let place = StreamPartition { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
-    Head::new(StateId { queue, generation: 2, place }, LeaderEpoch::new(epoch), Offset::ZERO)
+    let stream_partition = StreamPartition { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
+    Head::new(StateId { queue, generation: 2, stream_partition }, LeaderEpoch::new(epoch), Offset::ZERO)
 }
 
 /// The next write after `head`, in which these offsets are open.
-fn change(head: Head, reach: u64, open: &[u64]) -> State {
-    let page = |offset: &u64| Page::with_open(offset / 1024, [Offset::new(*offset)]);
-    let head = Head { write: head.write + 1, confirmed: head.write, reach: Offset::new(reach), ..head };
-    State { head, pages: open.iter().map(page).collect() }
+fn change(head: Head, next_offset: u64, pending: &[u64]) -> State {
+    let page = |offset: &u64| Page::with_pending(offset / 1024, [Offset::new(*offset)]);
+    let head = Head { write: head.write + 1, confirmed: head.write, next_offset: Offset::new(next_offset), ..head };
+    State { head, pages: pending.iter().map(page).collect() }
 }
 
 fn reloaded(log: &[Message], has_damage: bool) -> Store {
@@ -74,22 +74,28 @@ fn after_the_loss_of_a_page_its_messages_come_again() {
     }
     store.effects.records.remove(2);
     let store = reloaded(&store.effects.records, true);
-    let reaches = [1, 2].map(|queue| store.read(claim(queue, 5).id).unwrap().head.reach.get());
+    let reaches = [1, 2].map(|queue| store.read(claim(queue, 5).id).unwrap().head.next_offset.get());
     assert_eq!(reaches, [2048, 9000]);
 }
 
 /// Never change these bytes: an upgrade must not bring back messages that are done.
 #[test]
 fn the_records_have_the_bytes_of_feature_level_13() {
-    let death = Arc::new(Death { reason: Reason::Rejected, error: "no".to_owned(), at: 300 });
-    let phases = [Phase::Free, Phase::Waiting { due: 200, delay: 100 }, Phase::Leaving { death, write: 0 }];
-    let open = (1030..).step_by(10).map(Offset::new).zip(phases);
-    let open = open.map(|(start, phase)| Open { tries: 3, silences: 1, phase, ..Open::free(start..start.plus(2), 99) });
+    let final_failure = Arc::new(FinalFailure { reason: Reason::Rejected, error: "no".to_owned(), at: 300 });
+    let phases =
+        [Phase::Available, Phase::Waiting { due: 200, delay: 100 }, Phase::DeadLettering { final_failure, write: 0 }];
+    let pending = (1030..).step_by(10).map(Offset::new).zip(phases);
+    let pending = pending.map(|(start, phase)| PendingRange {
+        tries: 3,
+        unanswered_tries: 1,
+        phase,
+        ..PendingRange::available(start..start.plus(2), 99)
+    });
     let mut store = Store::new(u64::MAX);
     let head = store.load(claim(1, 5), Some(&Owner::user("a")), true).unwrap().head;
-    let (reach_epoch, totals) = (LeaderEpoch::new(5), Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]));
-    let head = Head { reach_epoch, totals, ..change(head, 2000, &[]).head };
-    let state = State { head, pages: vec![Page { number: 1, open: open.collect() }] };
+    let (next_offset_epoch, totals) = (LeaderEpoch::new(5), Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]));
+    let head = Head { next_offset_epoch, totals, ..change(head, 2000, &[]).head };
+    let state = State { head, pages: vec![Page { number: 1, pending: pending.collect() }] };
     store.save(&state);
 
     let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{
-    PutQueue, ReadDeadLetters, Replay, SeekQueue, SeekTo, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, Writes,
+    PutQueue, PutQueueMode, ReadDeadLetters, Replay, SeekQueue, SeekTo, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX,
 };
 use liftbridge_gate::{QueueRefusal, Taken};
 use liftbridge_proto::v1::queues_server::Queues;
@@ -78,7 +78,7 @@ impl ApiService {
         let (caller, v1::PutQueueRequest { queue: name, creates, streams, settings }) = call.into_parts();
         let request = PutQueue {
             name,
-            writes: if creates { Writes::New } else { Writes::Existing },
+            mode: if creates { PutQueueMode::New } else { PutQueueMode::Existing },
             settings: settings.into_iter().map(|(name, text)| (name, Some(text))).collect(),
             streams: if streams.is_empty() { StreamsChange::Add(streams) } else { StreamsChange::Replace(streams) },
         };
@@ -128,7 +128,7 @@ impl ApiService {
         call: Call<v1::DeadLettersRequest>,
     ) -> Result<v1::DeadLettersResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let (filter, from) = (convert::filter(&wire)?, convert::letters_place(wire.from)?);
+        let (filter, from) = (convert::filter(&wire)?, convert::dead_letter_cursor(wire.from)?);
         caller.dead_letters(&self.broker, &wire.queue, filter, from).await.map(convert::dead_letters).map_err(refused)
     }
 
@@ -137,7 +137,7 @@ impl ApiService {
         call: Call<v1::DeadLettersRequest>,
     ) -> Result<v1::DeadLettersResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let (filter, from) = (convert::filter(&wire)?, convert::letters_place(wire.from)?);
+        let (filter, from) = (convert::filter(&wire)?, convert::dead_letter_cursor(wire.from)?);
         let queue = caller.find_queue(&self.broker, &wire.queue).await.map_err(refused)?;
         let request = Replay { letters: ReadDeadLetters { queue, filter, from }, publishes: wire.publishes };
         caller.replay(&self.broker, request).await.map(convert::dead_letters).map_err(refused)

@@ -15,7 +15,7 @@ use liftbridge_queues::Verdict;
 use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
-use super::checkers::{Given, Sample, Version};
+use super::checkers::{DeliveredMessage, Sample, Version};
 use super::parcel::Receipt;
 use super::transactor::Acted;
 
@@ -135,8 +135,8 @@ pub(super) enum BookmarkTold {
 /// The answer to a request about the queue.
 #[derive(Debug)]
 pub(super) enum QueueTold {
-    Taken { sent_at: Duration, given: Vec<Given> },
-    Settled { sent_at: Duration, given: Given, verdict: Verdict, result: SettleResult },
+    Taken { sent_at: Duration, delivered: Vec<DeliveredMessage> },
+    Settled { sent_at: Duration, delivered: DeliveredMessage, verdict: Verdict, result: SettleResult },
     Described(Vec<QueuePartition>),
 }
 

@@ -67,8 +67,8 @@ impl QueueCalls<'_> {
                 restored => restored?,
             };
             let own = states.remove(&old.id).into_iter().flatten();
-            let own = try_join_all(own.filter_map(|state| moved(plan, state, old, &queue, streams))).await?;
-            notes.extend(missing_letters(old, &own, streams));
+            let own = try_join_all(own.filter_map(|state| remap_state(plan, state, old, &queue, streams))).await?;
+            notes.extend(missing_dead_letters_note(old, &own, streams));
             let end = Instant::now() + STORE_TIMEOUT;
             while let Err(error) = self.restore_states(queue.id, &own).await {
                 if Instant::now() >= end {
@@ -148,7 +148,7 @@ impl QueueCalls<'_> {
 }
 
 /// A dead letter stream that is not tiered has its letters only in backups.
-fn missing_letters(old: &Queue, states: &[State], streams: &Restored<'_>) -> Option<String> {
+fn missing_dead_letters_note(old: &Queue, states: &[State], streams: &Restored<'_>) -> Option<String> {
     let target = old.settings().dead_letter.as_ref()?;
     let stored: u64 = streams.get(target.as_str())?.0.stream.pointers.iter().map(|pointer| pointer.end.get()).sum();
     let dead: u64 = states.iter().flat_map(|state| state.head.totals.dead).sum();
@@ -166,20 +166,20 @@ async fn agreed_end(
     plan: &Plan,
     pointer: &ArchivePointer,
     epoch: LeaderEpoch,
-    reach: Offset,
+    next_offset: Offset,
 ) -> Result<Offset, QueueError> {
-    plan.archives.end_of_epoch(pointer, epoch, reach).await.map_err(QueueError::unavailable)
+    plan.archives.end_of_epoch(pointer, epoch, next_offset).await.map_err(QueueError::unavailable)
 }
 
 /// A state under the new ids, cut to the restored messages. `None` if its stream is not restored for this queue.
-fn moved(
+fn remap_state(
     plan: &Plan,
     mut state: State,
     old: &Queue,
     queue: &Queue,
     streams: &Restored<'_>,
 ) -> Option<impl Future<Output = Result<State, QueueError>>> {
-    let StateId { generation, place: StreamPartition { stream, partition }, .. } = state.head.id;
+    let StateId { generation, stream_partition: StreamPartition { stream, partition }, .. } = state.head.id;
     let (Planned { old_name, stream: restored, .. }, stream) =
         *streams.values().find(|(it, _)| it.stream.id == stream)?;
     let (generation, epoch) = match generation {
@@ -189,10 +189,10 @@ fn moved(
         _ => (queue.streams.get(&restored.definition.name)?.generation, state.head.known_epoch()),
     };
     let pointer = restored.pointers.get(partition.get() as usize)?;
-    let id = StateId { queue: queue.id, generation, place: StreamPartition { stream, partition } };
+    let id = StateId { queue: queue.id, generation, stream_partition: StreamPartition { stream, partition } };
     Some(async move {
-        state.cut_at(agreed_end(plan, pointer, epoch, state.head.reach).await?);
-        let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.reach) };
+        state.cut_at(agreed_end(plan, pointer, epoch, state.head.next_offset).await?);
+        let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.next_offset) };
         Ok(State { head, pages: state.pages })
     })
 }

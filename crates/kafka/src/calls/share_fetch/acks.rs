@@ -8,8 +8,8 @@ use liftbridge_kafka_codec::messages::share_acknowledge::{AcknowledgementBatch, 
 use liftbridge_queues::{NotHeld, Reason, Verdict};
 use liftbridge_types::Offset;
 
-use super::Named;
-use super::session::{Readable, Visit};
+use super::TopicIdPartition;
+use super::session::{ReadableTopic, SessionRequest};
 use crate::failure::Failure;
 use crate::group_configs::may_renew;
 use crate::session::Client;
@@ -23,26 +23,30 @@ const RENEW: i8 = 4;
 /// Applies the acks. The future has the outcome for each partition that has any, once they are stored.
 pub(super) fn apply(
     client: &Client,
-    visit: &Visit,
+    visit: &SessionRequest,
     topics: &[Topic],
     renews: bool,
-) -> impl Future<Output = BTreeMap<Named, Result<(), Failure>>> + use<> {
+) -> impl Future<Output = BTreeMap<TopicIdPartition, Result<(), Failure>>> + use<> {
     let mut applied = Vec::new();
     for topic in topics.iter().filter(|it| it.partitions.iter().any(|it| !it.acknowledgement_batches.is_empty())) {
-        let readable = Readable::of(client, topic.topic_id);
+        let readable = ReadableTopic::of(client, topic.topic_id);
         for partition in topic.partitions.iter().filter(|it| !it.acknowledgement_batches.is_empty()) {
             let settle = || {
-                let (place, verdicts) =
-                    (readable.led(partition.partition_index)?, verdicts(&partition.acknowledgement_batches, renews)?);
+                let (stream_partition, verdicts) = (
+                    readable.leader_partition(partition.partition_index)?,
+                    verdicts(&partition.acknowledgement_batches, renews)?,
+                );
                 if !may_renew(&visit.queue) && verdicts.iter().any(|(_, verdict)| *verdict == Verdict::Extend) {
                     return Err(Failure::new(
                         ErrorCode::INVALID_RECORD_STATE,
                         "the configs of the group allow no renewal",
                     ));
                 }
-                visit.member.settle_held(place, &verdicts).map_err(|error| match error {
-                    NotHeld::NeverGiven => Failure::new(ErrorCode::INVALID_REQUEST, "a record was never acquired"),
-                    NotHeld::Over => Failure::new(ErrorCode::INVALID_RECORD_STATE, "the member does not hold a record"),
+                visit.worker.settle_held(stream_partition, &verdicts).map_err(|error| match error {
+                    NotHeld::NeverDelivered => Failure::new(ErrorCode::INVALID_REQUEST, "a record was never acquired"),
+                    NotHeld::Expired => {
+                        Failure::new(ErrorCode::INVALID_RECORD_STATE, "the member does not hold a record")
+                    }
                 })
             };
             applied.push(((topic.topic_id, partition.partition_index), settle()));

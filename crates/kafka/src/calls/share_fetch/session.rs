@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{Queue, QueueMember};
+use liftbridge_broker::{Queue, QueueWorker};
 use liftbridge_kafka_codec::messages::share_fetch::Request;
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
-use liftbridge_queues::{Parting, StreamPartition};
+use liftbridge_queues::{LeaveReason, StreamPartition};
 use liftbridge_types::{NAME_BYTES_MAX, PartitionId};
 
-use super::Named;
+use super::TopicIdPartition;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::session::Client;
@@ -26,20 +26,20 @@ const PARTITION_BYTES: usize = 64;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// One request of a session.
-pub(super) struct Visit {
+pub(super) struct SessionRequest {
     context: Arc<Context>,
     key: SessionKey,
-    pub(super) member: Arc<QueueMember>,
+    pub(super) worker: Arc<QueueWorker>,
     pub(super) queue: Arc<Queue>,
 }
 
 /// The partitions of a topic that a client may read.
-pub(super) struct Readable<'a> {
+pub(super) struct ReadableTopic<'a> {
     client: &'a Client,
     topic: Result<(Arc<liftbridge_broker::AgreedStream>, Authorized<()>), ErrorCode>,
 }
 
-impl<'a> Readable<'a> {
+impl<'a> ReadableTopic<'a> {
     pub(super) fn of(client: &'a Client, id: Uuid) -> Self {
         let admit =
             |it: Arc<liftbridge_broker::AgreedStream>| Ok((client.ask(Action::Subscribe, it.name.as_str())?, it));
@@ -47,7 +47,7 @@ impl<'a> Readable<'a> {
     }
 
     /// A partition that this server leads.
-    pub(super) fn led(&self, index: i32) -> Result<StreamPartition, ErrorCode> {
+    pub(super) fn leader_partition(&self, index: i32) -> Result<StreamPartition, ErrorCode> {
         let (stream, admitted) = self.topic.as_ref().map_err(|code| *code)?;
         let led = self.client.broker().reading().led(admitted, stream.name.as_str(), index).map_err(Failure::from)?;
         let (stream, partition) = led.id();
@@ -55,7 +55,7 @@ impl<'a> Readable<'a> {
     }
 }
 
-impl Visit {
+impl SessionRequest {
     /// Checks the epoch of a request, and opens its session if it asks for that.
     pub(super) async fn begin(
         client: &Client,
@@ -81,24 +81,24 @@ impl Visit {
             return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH.into());
         }
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        let member = Arc::clone(&session.member);
+        let worker = Arc::clone(&session.worker);
         drop(sessions);
         // A config that was just set counts for this request.
-        let queue = member.queue();
+        let queue = worker.queue();
         let queue = client.broker().queues().known(&key.group).filter(|newest| newest.id == queue.id).unwrap_or(queue);
-        member.follow(&queue);
-        Ok(Self { context: Arc::clone(&client.context), key, member, queue })
+        worker.follow(&queue);
+        Ok(Self { context: Arc::clone(&client.context), key, worker, queue })
     }
 
     /// Closes the session if the request asks for that. As in Kafka, the tries of its records count.
     pub(super) fn end(&self, epoch: i32) {
         if epoch == CLOSE_EPOCH {
-            self.close(Parting::GivesUp);
+            self.close(LeaveReason::Abandoned);
         }
     }
 
-    pub(super) fn close(&self, parting: Parting) {
-        self.member.leave(parting);
+    pub(super) fn close(&self, parting: LeaveReason) {
+        self.worker.leave(parting);
         self.context.share_groups.sessions.lock().remove(&self.key);
     }
 
@@ -112,11 +112,15 @@ impl Visit {
         &self,
         client: &Client,
         request: &Request,
-    ) -> Result<BTreeMap<Named, ErrorCode>, Failure> {
+    ) -> Result<BTreeMap<TopicIdPartition, ErrorCode>, Failure> {
         let (sessions, ids) = (&self.context.share_groups.sessions, self.context.topic_ids);
-        let before = sessions.lock().get_mut(&self.key).map(|session| session.places.clone()).unwrap_or_default();
-        let mut wanted =
-            BTreeSet::from_iter(before.iter().map(|place| (ids.of(place.stream), place.partition.to_wire())));
+        let before =
+            sessions.lock().get_mut(&self.key).map(|session| session.stream_partitions.clone()).unwrap_or_default();
+        let mut wanted = BTreeSet::from_iter(
+            before
+                .iter()
+                .map(|stream_partition| (ids.of(stream_partition.stream), stream_partition.partition.to_wire())),
+        );
         wanted.extend(
             request
                 .topics
@@ -128,30 +132,30 @@ impl Visit {
         {
             wanted.remove(&(topic, index));
         }
-        let (mut places, mut read, mut errors) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        let (mut stream_partitions, mut read, mut errors) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
         for of_topic in Vec::from_iter(wanted).chunk_by(|one, next| one.0 == next.0) {
-            let readable = Readable::of(client, of_topic[0].0);
+            let readable = ReadableTopic::of(client, of_topic[0].0);
             for &named @ (topic, index) in of_topic {
-                let led = readable.led(index);
+                let led = readable.leader_partition(index);
                 // A client names a partition only once. The session keeps one that this server may lead soon.
-                let place = ids
+                let stream_partition = ids
                     .stream(topic)
                     .zip(PartitionId::from_wire(index))
                     .map(|(stream, partition)| StreamPartition { stream, partition });
-                places.extend(place.filter(|_| {
+                stream_partitions.extend(stream_partition.filter(|_| {
                     !matches!(led, Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
                 }));
                 read.extend(led.ok());
                 errors.extend(led.err().map(|code| (named, code)));
             }
         }
-        self.member.read_only(read);
+        self.worker.assign_partitions(read);
         let mut sessions = sessions.lock();
         let session = sessions.get_mut(&self.key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
-        if !session.memory.try_resize(SESSION_BYTES + places.len() * PARTITION_BYTES) {
+        if !session.memory.try_resize(SESSION_BYTES + stream_partitions.len() * PARTITION_BYTES) {
             return Err(Failure::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, session.memory.refuse()));
         }
-        session.places = places;
+        session.stream_partitions = stream_partitions;
         Ok(errors)
     }
 }
@@ -163,18 +167,18 @@ async fn open(client: &Client, admitted: &Authorized<()>, key: &SessionKey) -> R
     let queue =
         queues.find(&key.group).await.map_err(|error| Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error))?;
     let full = |reason: &dyn std::fmt::Display| Failure::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, reason);
-    let before = share_groups.sessions.lock().remove(key).filter(|before| before.member.queue().id == queue.id);
-    let (connection, epoch, places) = (client.number, OPEN_EPOCH, BTreeSet::new());
+    let before = share_groups.sessions.lock().remove(key).filter(|before| before.worker.queue().id == queue.id);
+    let (connection, epoch, stream_partitions) = (client.number, OPEN_EPOCH, BTreeSet::new());
     let session = match before {
-        Some(before) => ShareSession { connection, epoch, places, ..before },
+        Some(before) => ShareSession { connection, epoch, stream_partitions, ..before },
         None => {
             let memory = share_groups
                 .memory
                 .try_take(owner, SESSION_BYTES)
                 .ok_or_else(|| full(&share_groups.memory.refuse(owner)))?;
             let _slot = client.caller.open_subscription().map_err(|refusal| full(&refusal))?;
-            let member = queues.join_for_partitions(admitted, &queue, &key.member).map_err(|error| full(&error))?;
-            ShareSession { member: Arc::new(member), connection, epoch, places, memory, _slot }
+            let worker = queues.join_for_partitions(admitted, &queue, &key.member).map_err(|error| full(&error))?;
+            ShareSession { worker: Arc::new(worker), connection, epoch, stream_partitions, memory, _slot }
         }
     };
     share_groups.sessions.lock().insert(key.clone(), session);

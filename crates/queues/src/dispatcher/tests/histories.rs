@@ -41,12 +41,12 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct World {
     queue: Dispatcher,
-    member: MemberId,
+    worker: WorkerId,
     store: Store,
     log: Vec<Message>,
     epoch: u64,
     now: i64,
-    held: Vec<Given>,
+    held: Vec<DeliveredOffsets>,
     /// Acks that wait for their answers.
     waiting: Vec<(Receipt, Vec<u64>)>,
     answered: BTreeSet<u64>,
@@ -58,7 +58,7 @@ impl World {
     fn new() -> Self {
         let (queue, (log, held, waiting, answered, ended)) = (queue(&[]), Default::default());
         let store = Store::new(u64::MAX);
-        let mut world = Self { queue, member: 0, store, log, epoch: 0, now: 0, held, waiting, answered, ended };
+        let mut world = Self { queue, worker: 0, store, log, epoch: 0, now: 0, held, waiting, answered, ended };
         world.restart();
         world
     }
@@ -73,8 +73,8 @@ impl World {
         self.queue = Dispatcher::new(settings(&[("tries", "3"), ("retry", "0,1s")]), self.now);
         self.queue.load(self.store.load(head(0, self.epoch), None, true).unwrap(), Offset::MAX);
         self.log.append(&mut self.store.effects().records);
-        self.queue.note_end(place(0), Offset::new(MESSAGES));
-        self.member = self.queue.member();
+        self.queue.set_readable_end(stream_partition(0), Offset::new(MESSAGES));
+        self.worker = self.queue.worker();
         self.waiting.clear();
     }
 
@@ -85,10 +85,15 @@ impl World {
         std::mem::take(&mut self.store.effects().records)
     }
 
-    fn answer(&mut self, given: &Given, offsets: Range<Offset>, verdict: Verdict) {
-        let settlement = Settlement { place: place(0), offsets: offsets.clone(), serial: given.serial, verdict };
-        let Settled { over, receipt } = self.queue.settle(&settlement);
-        let is_counted = |offset: &u64| !over.iter().any(|range| range.contains(&Offset::new(*offset)));
+    fn answer(&mut self, given: &DeliveredOffsets, offsets: Range<Offset>, verdict: Verdict) {
+        let settlement = Settlement {
+            stream_partition: stream_partition(0),
+            offsets: offsets.clone(),
+            serial: given.serial,
+            verdict,
+        };
+        let AppliedSettlement { expired, receipt } = self.queue.settle(&settlement);
+        let is_counted = |offset: &u64| !expired.iter().any(|range| range.contains(&Offset::new(*offset)));
         let counted = Vec::from_iter((offsets.start.get()..offsets.end.get()).filter(is_counted));
         if let Some(receipt) = receipt.filter(|_| settlement.verdict == Verdict::Ack) {
             self.ended.extend(&counted);
@@ -99,7 +104,7 @@ impl World {
     fn apply(&mut self, step: &Step) {
         match *step {
             Step::Take(limit) => {
-                let Some(given) = self.queue.take(self.member, limit) else { return };
+                let Some(given) = self.queue.take(self.worker, limit) else { return };
                 let Range { start, end } = given.offsets[0];
                 assert_eq!(self.answered.range(start.get()..end.get()).next(), None, "an answered ack is forgotten");
                 assert!(given.tries <= 3);
@@ -115,24 +120,24 @@ impl World {
             }
             Step::Answer(..) => {}
             Step::Vanish => {
-                self.queue.leave(self.member, Parting::Vanishes);
-                self.member = self.queue.member();
+                self.queue.leave(self.worker, LeaveReason::Disconnected);
+                self.worker = self.queue.worker();
             }
             Step::Pass(time) => {
                 self.now += time;
-                self.queue.pass_time(self.now);
+                self.queue.advance_time(self.now);
             }
             Step::Write(arrives, is_answered) => {
                 let records = self.write(arrives);
                 self.log.extend(records);
-                self.queue.end_write((arrives && is_answered).then_some(&[place(0)].into()));
+                self.queue.end_write((arrives && is_answered).then_some(&[stream_partition(0)].into()));
                 let saved = self.waiting.extract_if(.., |(receipt, _)| self.queue.is_saved(*receipt) == Some(true));
                 self.answered.extend(saved.flat_map(|(_, offsets)| offsets));
             }
             Step::Copy => {
-                for leaving in Vec::from_iter(self.queue.leaving(None)) {
-                    self.ended.extend(leaving.offsets.start.get()..leaving.offsets.end.get());
-                    self.queue.end_leaving(&leaving, Fate::Copied);
+                for dead_lettering in Vec::from_iter(self.queue.dead_lettering(None)) {
+                    self.ended.extend(dead_lettering.offsets.start.get()..dead_lettering.offsets.end.get());
+                    self.queue.finish_dead_lettering(&dead_lettering, DeadLetterResult::Copied);
                 }
             }
             Step::Crash(stored) => {
@@ -151,7 +156,7 @@ proptest! {
         steps.iter().for_each(|step| world.apply(step));
 
         [Step::Write(true, true), Step::Crash(9), Step::Pass(60_000), Step::Copy].iter().for_each(|it| world.apply(it));
-        while world.queue.offer(world.member, &[]).is_some() {
+        while world.queue.offer(world.worker, &[]).is_some() {
             world.apply(&Step::Take(MESSAGES));
             world.apply(&Step::Answer(world.held.len() - 1, 0, MESSAGES, 0));
         }

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_broker::{
-    DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, FoundLetter, PartitionRoute, Queue,
-    QueuePartition, Record, SettleResult, TakenMessage, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, PartitionRoute, Queue, QueuePartition, Record,
+    SettleResult, StoredDeadLetter, TakenMessage, named_streams,
 };
 use liftbridge_proto::{api, v1};
-use liftbridge_queues::{HandoutOutcome, QueueError, Reason, Settlement, StreamPartition, Verdict};
+use liftbridge_queues::{QueueError, RangeResult, Reason, Settlement, StreamPartition, Verdict};
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
 use tonic::Status;
 
@@ -31,22 +31,22 @@ pub(super) fn settlement(wire: &v1::RangeOutcome) -> Result<Settlement, QueueErr
     let partition = PartitionId::new(wire.partition).zip(wire.offsets);
     let (partition, span) = partition.ok_or_else(|| QueueError::Invalid("an outcome names no message".to_owned()))?;
     Ok(Settlement {
-        place: StreamPartition { stream: StreamId::new(wire.stream_id), partition },
+        stream_partition: StreamPartition { stream: StreamId::new(wire.stream_id), partition },
         offsets: Offset::new(span.start)..Offset::new(span.end),
         serial: wire.serial,
         verdict: verdict(wire.outcome(), &wire.error, wire.delay_ms)?,
     })
 }
 
-pub(super) fn range_result(HandoutOutcome { over, is_in_doubt }: HandoutOutcome) -> v1::RangeResult {
-    let over = over.into_iter().map(|range| v1::OffsetSpan { start: range.start.get(), end: range.end.get() });
+pub(super) fn range_result(RangeResult { expired, is_in_doubt }: RangeResult) -> v1::RangeResult {
+    let over = expired.into_iter().map(|range| v1::OffsetSpan { start: range.start.get(), end: range.end.get() });
     v1::RangeResult { over: over.collect(), is_in_doubt }
 }
 
 pub(super) fn settle_result(result: SettleResult) -> i32 {
     i32::from(match result {
         SettleResult::Ok => v1::SettleResult::Ok,
-        SettleResult::Over => v1::SettleResult::TicketOver,
+        SettleResult::Expired => v1::SettleResult::TicketOver,
         SettleResult::Unavailable => v1::SettleResult::Unavailable,
     })
 }
@@ -83,16 +83,16 @@ pub(super) fn definition(queue: &Queue) -> v1::QueueDefinition {
     }
 }
 
-pub(super) fn described(DescribedQueue { queue, members, partitions, troubles }: DescribedQueue) -> v1::DescribedQueue {
-    let partition = |QueuePartition { stream, progress, backlog, open_for }| v1::QueuePartition {
+pub(super) fn described(DescribedQueue { queue, workers, partitions, troubles }: DescribedQueue) -> v1::DescribedQueue {
+    let partition = |QueuePartition { stream, progress, backlog, pending_for }| v1::QueuePartition {
         stream: stream.to_string(),
-        partition: progress.head.id.place.partition.to_wire(),
+        partition: progress.head.id.stream_partition.partition.to_wire(),
         oldest: progress.oldest.get(),
         backlog,
-        given: progress.given,
+        given: progress.in_flight,
         waiting: progress.waiting,
-        leaving: progress.leaving,
-        open_for_ms: milliseconds(open_for),
+        leaving: progress.dead_lettering,
+        open_for_ms: milliseconds(pending_for),
         acked: progress.head.totals.acked,
         dead: progress.head.totals.dead.iter().sum(),
         dropped: progress.head.totals.dropped,
@@ -100,7 +100,7 @@ pub(super) fn described(DescribedQueue { queue, members, partitions, troubles }:
         trouble: progress.trouble.unwrap_or_default(),
     };
     let partitions = partitions.into_iter().map(partition).collect();
-    v1::DescribedQueue { definition: Some(definition(&queue)), members, partitions, troubles }
+    v1::DescribedQueue { definition: Some(definition(&queue)), members: workers, partitions, troubles }
 }
 
 pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, Status> {
@@ -114,7 +114,7 @@ pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, 
     })
 }
 
-pub(super) fn letters_place(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterCursor, Status> {
+pub(super) fn dead_letter_cursor(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterCursor, Status> {
     let v1::DeadLettersPlace { partition, offset, end } = wire.unwrap_or_default();
     let partition = PartitionId::from_wire(partition).ok_or_else(|| status::invalid(&"`from` is no partition"))?;
     Ok(DeadLetterCursor { partition, offset: Offset::new(offset), end: end.map(Offset::new) })
@@ -122,7 +122,7 @@ pub(super) fn letters_place(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLe
 
 pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
     let DeadLetters { letters, replayed_count, published_count, next } = found;
-    let letter = |FoundLetter { route, record, letter, is_replayed }| v1::DescribedDeadLetter {
+    let letter = |StoredDeadLetter { route, record, letter, is_replayed }| v1::DescribedDeadLetter {
         message: Some(message(&route, record)),
         stream: letter.origin.stream,
         partition: letter.origin.partition.to_wire(),
@@ -132,11 +132,11 @@ pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
         error: letter.error,
         is_replayed,
     };
-    let place = |DeadLetterCursor { partition, offset, end }| v1::DeadLettersPlace {
+    let cursor = |DeadLetterCursor { partition, offset, end }| v1::DeadLettersPlace {
         partition: partition.to_wire(),
         offset: offset.get(),
         end: end.map(Offset::get),
     };
     let letters = letters.into_iter().map(letter).collect();
-    v1::DeadLettersResponse { letters, replayed_count, published_count, next: next.map(place) }
+    v1::DeadLettersResponse { letters, replayed_count, published_count, next: next.map(cursor) }
 }

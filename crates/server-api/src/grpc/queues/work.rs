@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use liftbridge_auth::{Authorized, Limit};
-use liftbridge_broker::{QueueMember, SETTLE_TICKETS_MAX, UseQueue};
+use liftbridge_broker::{QueueWorker, SETTLE_TICKETS_MAX, UseQueue};
 use liftbridge_gate::Caller;
 use liftbridge_proto::v1;
-use liftbridge_queues::{Handout, HandoutOutcome, Parting, QueueError, SETTLED_OFFSETS_MAX, Settlement, Want};
+use liftbridge_queues::{Delivery, LeaveReason, QueueError, RangeResult, SETTLED_OFFSETS_MAX, Settlement, TakeLimits};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -30,13 +30,13 @@ const UNANSWERED_MAX: usize = 64;
 pub(super) type Responses = ReceiverStream<Result<v1::WorkResponse, Status>>;
 
 /// One call.
-struct Work {
+struct WorkCall {
     caller: Caller,
-    member: QueueMember,
+    worker: QueueWorker,
     responses: mpsc::Sender<Result<v1::WorkResponse, Status>>,
 }
 
-type Answer = BoxFuture<'static, Vec<HandoutOutcome>>;
+type Answer = BoxFuture<'static, Vec<RangeResult>>;
 
 pub(super) fn stopping() -> Status {
     refused(QueueError::unavailable("the server is stopping"))
@@ -49,10 +49,10 @@ impl ApiService {
         let first = first.ok_or_else(|| status::invalid(&"the first request has only `queue` and `member`"))?;
         let used = caller.use_queue(&self.broker, &first.queue).await.map_err(refused)?;
         let slot = caller.open_subscription().map_err(refused)?;
-        let member = self.broker.queues().join(&used, &first.member).map_err(refused)?;
+        let worker = self.broker.queues().join(&used, &first.member).map_err(refused)?;
         let (responses, stream) = mpsc::channel(2);
         let _ = responses.try_send(Ok(v1::WorkResponse::default()));
-        let (work, stop) = (Work { caller: caller.clone(), member, responses }, self.lifetime.stopping.clone());
+        let (work, stop) = (WorkCall { caller: caller.clone(), worker, responses }, self.lifetime.stopping.clone());
         // A task, because a client that does not read must not keep its locks from ending when its right does.
         self.lifetime.tasks.spawn(caller.in_turns(async move {
             work.run(requests, used, stop.cancelled_owned()).await;
@@ -62,7 +62,7 @@ impl ApiService {
     }
 }
 
-impl Work {
+impl WorkCall {
     async fn run(
         self,
         requests: Streaming<v1::WorkRequest>,
@@ -77,14 +77,14 @@ impl Work {
                 biased;
                 read = self.read_requests(requests, asks, answers) => match read {
                     Ok(parting) => (None, parting),
-                    Err(error) => (Some(error), Parting::Vanishes),
+                    Err(error) => (Some(error), LeaveReason::Disconnected),
                 },
                 // Neither a stop nor a lost right is the fault of the messages.
-                () = stop => (Some(stopping()), Parting::Closes),
-                Err(error) = self.deliver(asked, used) => (Some(error), Parting::Closes),
-                () = self.responses.closed() => (None, Parting::Vanishes),
+                () = stop => (Some(stopping()), LeaveReason::Closed),
+                Err(error) = self.deliver(asked, used) => (Some(error), LeaveReason::Closed),
+                () = self.responses.closed() => (None, LeaveReason::Disconnected),
             };
-            self.member.leave(parting);
+            self.worker.leave(parting);
             end
         };
         if let (Some(end), ()) = tokio::join!(working, answering) {
@@ -98,19 +98,19 @@ impl Work {
         mut requests: Streaming<v1::WorkRequest>,
         asks: mpsc::Sender<v1::WorkAsk>,
         answers: mpsc::Sender<Answer>,
-    ) -> Result<Parting, Status> {
+    ) -> Result<LeaveReason, Status> {
         while let Some(v1::WorkRequest { ask, outcomes, closes, .. }) = requests.message().await? {
             if !outcomes.is_empty() {
-                let _ = answers.send(self.member.settle(&settlements(&outcomes).map_err(refused)?).boxed()).await;
+                let _ = answers.send(self.worker.settle(&settlements(&outcomes).map_err(refused)?).boxed()).await;
             }
             if ask.is_some_and(|ask| ask.limit == 0 || asks.try_send(ask).is_err()) {
                 return Err(status::invalid(&"an ask has a `limit`, and comes after the delivery for the one before"));
             }
             if closes {
-                return Ok(Parting::Closes);
+                return Ok(LeaveReason::Closed);
             }
         }
-        Ok(Parting::Vanishes)
+        Ok(LeaveReason::Disconnected)
     }
 
     async fn deliver(
@@ -122,42 +122,46 @@ impl Work {
         let mut delay = meter.settle();
         loop {
             let taking = async {
-                let (ask, place) = (asked.recv().await?, self.responses.reserve().await.ok()?);
+                let (ask, permit) = (asked.recv().await?, self.responses.reserve().await.ok()?);
                 // The locks begin after the delay.
                 futures_util::future::OptionFuture::from(delay.take()).await;
-                let want = Want { count: ask.limit.into(), bytes: DELIVERY_BYTES_MAX, takes_whole_batches: false };
+                let want =
+                    TakeLimits { count: ask.limit.into(), bytes: DELIVERY_BYTES_MAX, takes_whole_batches: false };
                 // After a change of the queue, the member's rights are checked before it waits for a new stream.
-                let waits = ask.waits && self.member.queue().version == used.request().0.version;
-                Some((self.member.take(want, if waits { WAIT_MAX } else { Duration::ZERO }).await, place))
+                let waits = ask.waits && self.worker.queue().version == used.request().0.version;
+                Some((self.worker.take(want, if waits { WAIT_MAX } else { Duration::ZERO }).await, permit))
             };
-            let (handouts, place) = tokio::select! {
+            let (handouts, permit) = tokio::select! {
                 biased;
                 refusal = &mut refusal => return Err(status::refused(refusal)),
-                Some((handouts, place)) = taking => (handouts.map_err(refused)?, place),
+                Some((handouts, permit)) = taking => (handouts.map_err(refused)?, permit),
             };
-            delay = meter.spend(handouts.iter().map(|handout| handout.plain_bytes() as u64).sum());
-            let queue = self.member.queue();
+            delay = meter.spend(handouts.iter().map(|handout| handout.uncompressed_bytes() as u64).sum());
+            let queue = self.worker.queue();
             if queue.version != used.request().0.version {
                 used = self.caller.admit(UseQueue(queue)).map_err(refused)?;
                 refusal = self.caller.until_refused(used.request());
-                self.member.read_all(&used);
+                self.worker.assign_streams(&used);
             }
             let delivery = v1::WorkDelivery {
                 handouts: handouts.into_iter().filter_map(|handout| self.wire_handout(&handout)).collect(),
-                has_more: self.member.has_offer(),
+                has_more: self.worker.has_offer(),
                 lock_ms: crate::grpc::convert::milliseconds(used.request().0.settings().lock),
             };
-            place.send(Ok(v1::WorkResponse { delivery: Some(delivery), answer: None }));
+            permit.send(Ok(v1::WorkResponse { delivery: Some(delivery), answer: None }));
         }
     }
 
     /// `None` if the partition was unloaded meanwhile. Then the message is free again.
-    fn wire_handout(&self, Handout { place, batch, tries, serial, .. }: &Handout) -> Option<v1::WorkHandout> {
-        let route = self.member.route(*place)?;
+    fn wire_handout(
+        &self,
+        Delivery { stream_partition, batch, tries, serial, .. }: &Delivery,
+    ) -> Option<v1::WorkHandout> {
+        let route = self.worker.route(*stream_partition)?;
         Some(v1::WorkHandout {
             stream: route.stream.to_string(),
-            stream_id: place.stream.get(),
-            partition: place.partition.get(),
+            stream_id: stream_partition.stream.get(),
+            partition: stream_partition.partition.get(),
             subject: route.partition_subject.to_string(),
             serial: *serial,
             tries: (*tries).into(),

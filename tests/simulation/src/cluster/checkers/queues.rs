@@ -28,7 +28,7 @@ pub(in crate::cluster) struct Exchange {
 
 /// A message in the answer to a take.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cluster) struct Given {
+pub(in crate::cluster) struct DeliveredMessage {
     pub(in crate::cluster) ticket: Ticket,
     pub(in crate::cluster) tries: u16,
     /// The number in its value.
@@ -112,7 +112,11 @@ impl History {
 }
 
 impl QueuedMessages {
-    pub(in crate::cluster) fn on_given(&mut self, Given { ticket, tries, number }: Given, taken: Exchange) -> Verdict {
+    pub(in crate::cluster) fn on_delivered(
+        &mut self,
+        DeliveredMessage { ticket, tries, number }: DeliveredMessage,
+        taken: Exchange,
+    ) -> Verdict {
         let own = Try { taken, sent: None, confirmed: None };
         match self.messages.entry(number).or_default().tries.insert(ticket.serial, own) {
             Some(_) => Err(format!("two members have the ticket {ticket}")),
@@ -121,15 +125,15 @@ impl QueuedMessages {
         }
     }
 
-    pub(in crate::cluster) fn on_sent(&mut self, given: Given, outcome: Outcome) {
-        self.try_of(given).sent = Some(outcome);
+    pub(in crate::cluster) fn on_sent(&mut self, delivered: DeliveredMessage, outcome: Outcome) {
+        self.try_of(delivered).sent = Some(outcome);
     }
 
-    pub(in crate::cluster) fn on_confirmed(&mut self, given: Given, exchange: Exchange) {
-        self.try_of(given).confirmed.get_or_insert(exchange);
+    pub(in crate::cluster) fn on_confirmed(&mut self, delivered: DeliveredMessage, exchange: Exchange) {
+        self.try_of(delivered).confirmed.get_or_insert(exchange);
     }
 
-    fn try_of(&mut self, Given { ticket, number, .. }: Given) -> &mut Try {
+    fn try_of(&mut self, DeliveredMessage { ticket, number, .. }: DeliveredMessage) -> &mut Try {
         self.messages.get_mut(&number).and_then(|it| it.tries.get_mut(&ticket.serial)).expect("it was given")
     }
 
@@ -147,7 +151,10 @@ impl QueuedMessages {
     }
 
     /// When the try before this one was confirmed as a retry, under the same leadership.
-    pub(in crate::cluster) fn retried_before(&self, Given { ticket, number, .. }: Given) -> Option<Duration> {
+    pub(in crate::cluster) fn retried_before(
+        &self,
+        DeliveredMessage { ticket, number, .. }: DeliveredMessage,
+    ) -> Option<Duration> {
         let (serial, before) = self.messages[&number].tries.range(..ticket.serial).next_back()?;
         before.retried().filter(|_| leadership_of(*serial) == leadership_of(ticket.serial)).map(|it| it.answered_at)
     }

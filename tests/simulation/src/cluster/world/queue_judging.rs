@@ -6,7 +6,7 @@ use liftbridge_broker::{QueuePartition, SettleResult};
 use liftbridge_queues::Verdict as Outcome;
 
 use super::World;
-use crate::cluster::checkers::{Exchange, Given, RETRY, Verdict};
+use crate::cluster::checkers::{DeliveredMessage, Exchange, RETRY, Verdict};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::parcel::number_of;
 use crate::cluster::words::{DEAD_LETTERS, OPEN_MAX, OUTPUT, PartitionKey, QUEUES, QueueTold};
@@ -35,22 +35,22 @@ impl World {
         }
         let answered_at = self.now;
         match told {
-            QueueTold::Taken { sent_at, given } => {
-                given.into_iter().try_for_each(|given| self.on_given(given, Exchange { sent_at, answered_at }))
-            }
-            QueueTold::Settled { sent_at, given, verdict, result: SettleResult::Ok } => {
+            QueueTold::Taken { sent_at, delivered } => delivered
+                .into_iter()
+                .try_for_each(|delivered| self.on_delivered(delivered, Exchange { sent_at, answered_at })),
+            QueueTold::Settled { sent_at, delivered, verdict, result: SettleResult::Ok } => {
                 self.count(if verdict == Outcome::Ack { "acks in a queue" } else { "other outcomes in a queue" });
-                self.rules.queued.on_confirmed(given, Exchange { sent_at, answered_at });
-                self.check_queued(given.number)
+                self.rules.queued.on_confirmed(delivered, Exchange { sent_at, answered_at });
+                self.check_queued(delivered.number)
             }
-            QueueTold::Settled { result: SettleResult::Over, .. } => {
+            QueueTold::Settled { result: SettleResult::Expired, .. } => {
                 self.count("tickets that were over");
                 Ok(())
             }
-            QueueTold::Settled { given, verdict, result: SettleResult::Unavailable, .. } => {
+            QueueTold::Settled { delivered, verdict, result: SettleResult::Unavailable, .. } => {
                 self.count("outcomes in doubt");
                 if self.dice.percent(70) {
-                    self.answer_again(given, verdict);
+                    self.answer_again(delivered, verdict);
                 }
                 Ok(())
             }
@@ -58,18 +58,20 @@ impl World {
         }
     }
 
-    fn on_given(&mut self, given: Given, taken: Exchange) -> Verdict {
-        let Given { ticket, number, .. } = given;
-        let partition = PartitionKey { stream: ticket.place.stream, partition: ticket.place.partition };
+    fn on_delivered(&mut self, delivered: DeliveredMessage, taken: Exchange) -> Verdict {
+        let DeliveredMessage { ticket, number, .. } = delivered;
+        let partition =
+            PartitionKey { stream: ticket.stream_partition.stream, partition: ticket.stream_partition.partition };
         if ticket.offset >= self.rules.watermarks.highest(partition) && !self.unseen.contains(&partition) {
             return Err(format!("{ticket} is given before it is committed"));
         }
         self.rules.transactions.on_read(partition, ticket.offset, number).map_err(|it| format!("a member {it}"))?;
-        self.rules.queued.on_given(given, taken)?;
-        self.plan_answer(given);
+        self.rules.queued.on_delivered(delivered, taken)?;
+        self.plan_answer(delivered);
         // A fault that was planned earlier may still strike.
         let calm = self.queueing.calm.filter(|calm| calm.leaderships == self.rules.leaders.count());
-        let retried_at = self.rules.queued.retried_before(given).filter(|at| calm.is_some_and(|it| it.since <= *at));
+        let retried_at =
+            self.rules.queued.retried_before(delivered).filter(|at| calm.is_some_and(|it| it.since <= *at));
         if let Some(retried_at) = retried_at {
             self.count("retries that were timed");
             if self.now > retried_at + RETRY * 6 / 5 + LATENESS_MAX {
@@ -86,9 +88,9 @@ impl World {
     }
 
     fn on_queue_described(&mut self, partitions: &[QueuePartition]) -> Verdict {
-        self.queueing.is_empty = partitions.iter().all(|it| it.backlog == Some(0) && it.progress.open_count() == 0);
+        self.queueing.is_empty = partitions.iter().all(|it| it.backlog == Some(0) && it.progress.pending_count() == 0);
         self.queueing.description = format!("{partitions:?}");
-        let full = partitions.iter().find(|it| it.progress.open_count() > OPEN_MAX);
+        let full = partitions.iter().find(|it| it.progress.pending_count() > OPEN_MAX);
         full.map_or(Ok(()), |full| Err(format!("a queue has too many open messages: {full:?}")))
     }
 

@@ -10,7 +10,7 @@ use liftbridge_types::Offset;
 use tokio::sync::oneshot;
 
 use super::World;
-use crate::cluster::checkers::Given;
+use crate::cluster::checkers::DeliveredMessage;
 use crate::cluster::process::Client;
 use crate::cluster::replica::Replica;
 use crate::cluster::server::Server;
@@ -56,7 +56,7 @@ pub(super) struct Calm {
 #[derive(Debug)]
 struct Answer {
     at: Duration,
-    given: Given,
+    delivered: DeliveredMessage,
     verdict: Verdict,
 }
 
@@ -104,10 +104,10 @@ impl World {
     }
 
     /// Decides what the member does with a message. Some messages fail each time.
-    pub(super) fn plan_answer(&mut self, given: Given) {
-        let (error, is_calm) = (format!("error {}", given.number), self.queueing.calm.is_some());
+    pub(super) fn plan_answer(&mut self, delivered: DeliveredMessage) {
+        let (error, is_calm) = (format!("error {}", delivered.number), self.queueing.calm.is_some());
         let verdict = match self.dice.below(100) {
-            _ if given.number.is_multiple_of(11) => Verdict::Retry { error, delay: None },
+            _ if delivered.number.is_multiple_of(11) => Verdict::Retry { error, delay: None },
             0..15 => Verdict::Retry { error, delay: None },
             15..20 => Verdict::Reject { error, reason: Reason::Rejected },
             20..25 => Verdict::Release,
@@ -116,21 +116,21 @@ impl World {
         };
         let longest = if self.dice.percent(12) { FREEZE_MAX } else { WORK_MAX };
         let at = if is_calm { self.now } else { self.now + self.some_time(longest) };
-        self.queueing.answers.push(Answer { at, given, verdict });
+        self.queueing.answers.push(Answer { at, delivered, verdict });
     }
 
-    pub(super) fn answer_again(&mut self, given: Given, verdict: Verdict) {
+    pub(super) fn answer_again(&mut self, delivered: DeliveredMessage, verdict: Verdict) {
         let at = self.now + self.some_time(WORK_MAX);
-        self.queueing.answers.push(Answer { at, given, verdict });
+        self.queueing.answers.push(Answer { at, delivered, verdict });
     }
 
     fn send_answers(&mut self) -> Result<(), String> {
         let now = self.now;
         self.queueing.connections.retain(|(end, _)| *end > now);
         let due = Vec::from_iter(self.queueing.answers.extract_if(.., |answer| answer.at <= now));
-        for Answer { given, verdict, .. } in due {
-            self.rules.queued.on_sent(given, verdict.clone());
-            self.serve_anywhere(|client| client.settle(now, given, verdict))?;
+        for Answer { delivered, verdict, .. } in due {
+            self.rules.queued.on_sent(delivered, verdict.clone());
+            self.serve_anywhere(|client| client.settle(now, delivered, verdict))?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ const SMALL_RECORDS_MAX: u64 = 64;
 
 /// How much a member takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Want {
+pub struct TakeLimits {
     /// The most messages.
     pub count: u64,
     /// About the most bytes. The first message may have more.
@@ -25,7 +25,7 @@ pub struct Want {
 
 /// The result of one read.
 #[derive(Debug)]
-pub struct Shelf {
+pub struct ReadBuffer {
     /// The log has no message from here to the first batch.
     start: Offset,
     batches: VecDeque<Batch>,
@@ -33,14 +33,14 @@ pub struct Shelf {
 
 /// A batch, and the offsets in it that have a message.
 #[derive(Debug)]
-pub struct Piece {
+pub struct BatchSlice {
     /// The batch.
     pub batch: Batch,
     /// Ascending.
     pub present: Vec<Range<Offset>>,
 }
 
-impl Shelf {
+impl ReadBuffer {
     /// The batches of a read that began at `start`.
     pub fn new(start: Offset, batches: Vec<Batch>) -> Self {
         Self { start, batches: batches.into() }
@@ -56,7 +56,7 @@ impl Shelf {
     ///
     /// # Errors
     /// When a record is malformed although the checksums match.
-    pub fn piece(&mut self, offset: Offset, want: Want) -> Result<Option<Piece>, BatchError> {
+    pub fn batch_slice(&mut self, offset: Offset, want: TakeLimits) -> Result<Option<BatchSlice>, BatchError> {
         while let Some(batch) = self.batches.pop_front() {
             let (start, end) = (batch.header().base_offset, batch.header().end_offset());
             let count = u64::from(batch.header().record_count);
@@ -72,7 +72,7 @@ impl Shelf {
                 continue;
             }
             self.batches.push_front(batch.clone());
-            return Ok(Some(Piece { present: present_in(&batch)?, batch }));
+            return Ok(Some(BatchSlice { present: present_in(&batch)?, batch }));
         }
         Ok(None)
     }
@@ -80,10 +80,13 @@ impl Shelf {
     /// The record at an offset that it [covers](Self::covers). `None` if the log has no message there.
     ///
     /// # Errors
-    /// See [`Self::piece`].
+    /// See [`Self::batch_slice`].
     pub fn record(&mut self, offset: Offset) -> Result<Option<Record>, BatchError> {
-        let piece = self.piece(offset, Want { count: 1, bytes: usize::MAX, takes_whole_batches: false })?;
-        let Some(Piece { batch, .. }) = piece.filter(|piece| !piece.present.is_empty()) else { return Ok(None) };
+        let batch_slice =
+            self.batch_slice(offset, TakeLimits { count: 1, bytes: usize::MAX, takes_whole_batches: false })?;
+        let Some(BatchSlice { batch, .. }) = batch_slice.filter(|batch_slice| !batch_slice.present.is_empty()) else {
+            return Ok(None);
+        };
         batch.records().find(|record| !record.as_ref().is_ok_and(|record| record.offset != offset)).transpose()
     }
 }

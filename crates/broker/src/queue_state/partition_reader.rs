@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BatchError, Record};
 use liftbridge_partition::{Isolation, Partition, ReadBatches, ReadClient, ReadFailure, SubscribeError};
-use liftbridge_queues::{Shelf, StreamPartition};
+use liftbridge_queues::{ReadBuffer, StreamPartition};
 use liftbridge_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
@@ -21,8 +21,8 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const RETRY_READ_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
-pub(crate) struct Source {
-    pub(crate) place: StreamPartition,
+pub(crate) struct PartitionReader {
+    pub(crate) stream_partition: StreamPartition,
     pub(crate) partition: Arc<LocalPartition>,
     pub(crate) replica: Arc<Partition>,
     pub(crate) epoch: LeaderEpoch,
@@ -39,14 +39,14 @@ pub(crate) struct Unreadable {
 }
 
 impl Unreadable {
-    pub(super) const FOR_A_MOMENT: Self = Self { pause: SHORT_PAUSE, trouble: None };
+    pub(super) const TRANSIENT: Self = Self { pause: SHORT_PAUSE, trouble: None };
 }
 
 impl From<ReadFailure> for Unreadable {
     fn from(failure: ReadFailure) -> Self {
         let trouble = match failure {
             // Retention has just removed the offset. The next look at the log's start finds that out.
-            ReadFailure::OutOfRange => return Self::FOR_A_MOMENT,
+            ReadFailure::OutOfRange => return Self::TRANSIENT,
             ReadFailure::Closed(SubscribeError::Paused) => "the partition is paused".to_owned(),
             ReadFailure::Damaged(offsets) => {
                 format!("offsets {} to {} are damaged: `queues seek --to {1}` passes them", offsets.start, offsets.end)
@@ -63,21 +63,21 @@ impl From<BatchError> for Unreadable {
     }
 }
 
-impl Source {
+impl PartitionReader {
     /// `None` unless this server leads the partition. The partition does not pause itself while this lives.
-    pub(crate) fn of(queue: u64, place: StreamPartition, partition: &Arc<LocalPartition>) -> Option<Self> {
+    pub(crate) fn of(queue: u64, stream_partition: StreamPartition, partition: &Arc<LocalPartition>) -> Option<Self> {
         let (epoch, replica) = (partition.leadership_here()?, Arc::clone(partition.leading_replica()?));
         replica.published_state().count_group_reader(true);
-        Some(Self { place, partition: Arc::clone(partition), replica, epoch, queue })
+        Some(Self { stream_partition, partition: Arc::clone(partition), replica, epoch, queue })
     }
 
-    pub(crate) fn lasts(&self) -> bool {
+    pub(crate) fn is_still_leader(&self) -> bool {
         self.partition.is_led_here_under(self.epoch)
     }
 
     /// Whether no other server can be giving the same messages: the lease holds, and no handover is under way.
-    pub(crate) fn may_give(&self) -> bool {
-        self.lasts()
+    pub(crate) fn may_deliver(&self) -> bool {
+        self.is_still_leader()
             && [Purpose::Answer, Purpose::PublishForwarded].iter().all(|it| self.partition.replica_for(*it).is_some())
     }
 
@@ -103,28 +103,32 @@ impl Source {
         let read = self.replica.read_batches(start, bytes_max, self.client(is_new), owner, isolation).await?;
         match self.replica.archive_outage().filter(|_| read.is_on_its_way) {
             Some(outage) => Err(ReadFailure::Archive(outage).into()),
-            None if read.batches.is_empty() => Err(Unreadable::FOR_A_MOMENT),
+            None if read.batches.is_empty() => Err(Unreadable::TRANSIENT),
             None => Ok(read),
         }
     }
 
-    /// The message at an offset. `None` if the log has none there. `shelf` keeps the last read for the next offset.
-    pub(crate) async fn record(&self, offset: Offset, shelf: &mut Option<Shelf>) -> Result<Option<Record>, Unreadable> {
-        if let Some(shelf) = shelf.as_mut().filter(|shelf| shelf.covers(offset)) {
-            return Ok(shelf.record(offset)?);
+    /// The message at an offset. `None` if the log has none there. `buffer` keeps the last read for the next offset.
+    pub(crate) async fn record(
+        &self,
+        offset: Offset,
+        buffer: &mut Option<ReadBuffer>,
+    ) -> Result<Option<Record>, Unreadable> {
+        if let Some(buffer) = buffer.as_mut().filter(|buffer| buffer.covers(offset)) {
+            return Ok(buffer.record(offset)?);
         }
         let status = self.replica.status();
         if !(status.log_start..status.log_end).contains(&offset) {
-            return if self.may_give() { Ok(None) } else { Err(Unreadable::FOR_A_MOMENT) };
+            return if self.may_deliver() { Ok(None) } else { Err(Unreadable::TRANSIENT) };
         }
         let _ = timeout(ARCHIVE_TIMEOUT, self.replica.wait_for_block(offset, self.client(false))).await;
         // The message was given, so the queue may see it.
         let read = self.read(offset, false, RETRY_READ_BYTES, None, Isolation::ReadUncommitted).await?;
-        Ok(shelf.insert(Shelf::new(offset, read.batches)).record(offset)?)
+        Ok(buffer.insert(ReadBuffer::new(offset, read.batches)).record(offset)?)
     }
 }
 
-impl Drop for Source {
+impl Drop for PartitionReader {
     fn drop(&mut self) {
         self.replica.published_state().count_group_reader(false);
     }

@@ -10,8 +10,8 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{PartitionRoute, SubscriptionPermit};
 use liftbridge_queues::{
-    Handout, HandoutOutcome, Interest, MemberId, NotHeld, Parting, QueueError, Settlement, StreamPartition, Verdict,
-    Want,
+    Assignment, Delivery, LeaveReason, NotHeld, QueueError, RangeResult, Settlement, StreamPartition, TakeLimits,
+    Verdict, WorkerId,
 };
 use liftbridge_types::{NAME_BYTES_MAX, Offset};
 use tokio::sync::Notify;
@@ -19,23 +19,23 @@ use tokio::time::{Instant, timeout_at};
 
 use super::UseQueue;
 use crate::broker::QueueCalls;
-use crate::queue_state::{Led, LedQueue, Step, Work};
+use crate::queue_state::{ActiveQueue, QueueInner, QueueTask, TakeStep};
 
 /// How long a request waits for the partitions to be loaded, and for a read, even if it waits for no new message.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// For how long a member that has messages reads further partitions.
-const GATHERING_TIME: Duration = Duration::from_millis(10);
+const BATCHING_TIME: Duration = Duration::from_millis(10);
 /// How long an answer waits for its write.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member. When it is dropped, its messages have failed their tries, unless it has [left](Self::leave).
 #[derive(Debug)]
-pub struct QueueMember {
-    led: Arc<LedQueue>,
-    id: MemberId,
+pub struct QueueWorker {
+    led: Arc<ActiveQueue>,
+    id: WorkerId,
     owner: Option<Owner>,
     woken: Arc<Notify>,
-    _place: Option<SubscriptionPermit>,
+    _permit: Option<SubscriptionPermit>,
 }
 
 impl QueueCalls<'_> {
@@ -43,13 +43,13 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When the queue takes no members, or the server has no room for another subscription.
-    pub fn join(self, request: &Authorized<UseQueue>, name: &str) -> Result<QueueMember, QueueError> {
+    pub fn join(self, request: &Authorized<UseQueue>, name: &str) -> Result<QueueWorker, QueueError> {
         let UseQueue(queue) = request.request();
-        self.join_as(queue, request.owner(), name, Interest::StreamsAt(queue.version), true)
+        self.join_as(queue, request.owner(), name, Assignment::StreamsAt(queue.version), true)
     }
 
     /// The same for a share consumer, whose listener checks the right to each partition that it
-    /// [asks for](QueueMember::read_only).
+    /// [asks for](QueueWorker::assign_partitions).
     ///
     /// # Errors
     /// See [`Self::join`].
@@ -58,8 +58,8 @@ impl QueueCalls<'_> {
         request: &Authorized<()>,
         queue: &Arc<Queue>,
         name: &str,
-    ) -> Result<QueueMember, QueueError> {
-        self.join_as(queue, request.owner(), name, Interest::Partitions([].into()), true)
+    ) -> Result<QueueWorker, QueueError> {
+        self.join_as(queue, request.owner(), name, Assignment::Partitions([].into()), true)
     }
 
     pub(super) fn join_as(
@@ -67,34 +67,34 @@ impl QueueCalls<'_> {
         queue: &Arc<Queue>,
         owner: Option<&Owner>,
         name: &str,
-        interest: Interest,
+        assignment: Assignment,
         takes_suspects: bool,
-    ) -> Result<QueueMember, QueueError> {
+    ) -> Result<QueueWorker, QueueError> {
         self.check_running()?;
-        check_takes_members(queue)?;
-        let place = self.node.replicas.host.admit_subscription(owner).map_err(QueueError::unavailable)?;
+        check_accepts_workers(queue)?;
+        let permit = self.node.replicas.host.admit_subscription(owner).map_err(QueueError::unavailable)?;
         let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
-        let mut member = QueueMember::new(self.led(queue), name, interest, takes_suspects);
-        (member.owner, member._place) = (owner.cloned(), Some(place));
-        Ok(member)
+        let mut worker = QueueWorker::new(self.activate(queue), name, assignment, takes_suspects);
+        (worker.owner, worker._permit) = (owner.cloned(), Some(permit));
+        Ok(worker)
     }
 }
 
-pub(super) fn check_takes_members(queue: &Queue) -> Result<(), QueueError> {
+pub(super) fn check_accepts_workers(queue: &Queue) -> Result<(), QueueError> {
     let text =
         || format!("the queue has `reports`, so it takes no members: read its streams and `{}.retry`", queue.name);
     if queue.settings().reports { Err(QueueError::Invalid(text())) } else { Ok(()) }
 }
 
-impl QueueMember {
-    pub(super) fn new(led: Arc<LedQueue>, name: String, interest: Interest, takes_suspects: bool) -> Self {
+impl QueueWorker {
+    pub(super) fn new(led: Arc<ActiveQueue>, name: String, assignment: Assignment, takes_suspects: bool) -> Self {
         let woken = Arc::default();
         let id = led.change(|led| {
-            let id = led.dispatcher.join(name, interest, takes_suspects);
+            let id = led.dispatcher.join(name, assignment, takes_suspects);
             led.wakers.insert(id, Arc::clone(&woken));
             id
         });
-        Self { led, id, owner: None, woken, _place: None }
+        Self { led, id, owner: None, woken, _permit: None }
     }
 
     /// The newest version of the queue that this server uses.
@@ -108,18 +108,19 @@ impl QueueMember {
     }
 
     /// Lets it read the streams of a newer version of its queue.
-    pub fn read_all(&self, request: &Authorized<UseQueue>) {
-        self.led.change(|led| led.dispatcher.set_interest(self.id, Interest::StreamsAt(request.request().0.version)));
+    pub fn assign_streams(&self, request: &Authorized<UseQueue>) {
+        self.led
+            .change(|led| led.dispatcher.set_assignment(self.id, Assignment::StreamsAt(request.request().0.version)));
     }
 
     /// Lets it read only these partitions.
-    pub fn read_only(&self, places: impl IntoIterator<Item = StreamPartition>) {
-        let interest = Interest::Partitions(places.into_iter().collect());
-        self.led.change(|led| led.dispatcher.set_interest(self.id, interest));
+    pub fn assign_partitions(&self, stream_partitions: impl IntoIterator<Item = StreamPartition>) {
+        let assignment = Assignment::Partitions(stream_partitions.into_iter().collect());
+        self.led.change(|led| led.dispatcher.set_assignment(self.id, assignment));
     }
 
     /// Ends it, unless it has ended.
-    pub fn leave(&self, parting: Parting) {
+    pub fn leave(&self, parting: LeaveReason) {
         self.led.change(|led| {
             led.dispatcher.leave(self.id, parting);
             led.wakers.remove(&self.id);
@@ -128,8 +129,8 @@ impl QueueMember {
     }
 
     /// The names of a partition that is served here.
-    pub fn route(&self, place: StreamPartition) -> Option<Arc<PartitionRoute>> {
-        self.led.change(|led| led.source(place).map(|source| Arc::clone(source.partition.route())))
+    pub fn route(&self, stream_partition: StreamPartition) -> Option<Arc<PartitionRoute>> {
+        self.led.change(|led| led.reader(stream_partition).map(|reader| Arc::clone(reader.partition.route())))
     }
 
     /// Whether it would get a message now.
@@ -142,23 +143,25 @@ impl QueueMember {
     ///
     /// # Errors
     /// When the queue is deleted, or the server stops.
-    pub async fn take(&self, want: Want, wait: Duration) -> Result<Vec<Handout>, QueueError> {
-        let (began, mut taking) = (Instant::now(), Taking { member: self, handouts: Vec::new(), left: want });
-        let is_surveyed = |led: &Led| (led.surveyed == led.queue.version || led.end.is_some()).then_some(());
+    pub async fn take(&self, want: TakeLimits, wait: Duration) -> Result<Vec<Delivery>, QueueError> {
+        let (began, mut taking) = (Instant::now(), TakeInProgress { worker: self, deliveries: Vec::new(), left: want });
+        let is_surveyed = |led: &QueueInner| {
+            (led.reconciled_version == led.queue.version || led.close_reason.is_some()).then_some(())
+        };
         let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_TIMEOUT));
-        self.led.until(began + LOAD_TIMEOUT, is_surveyed).await;
+        self.led.wait_until(began + LOAD_TIMEOUT, is_surveyed).await;
         let mut has_looked = false;
         while Instant::now() < end {
             let read_ended = pin!(self.led.read_ended.notified());
-            let waits = taking.handouts.is_empty() && began.elapsed() < wait;
+            let waits = taking.deliveries.is_empty() && began.elapsed() < wait;
             match self.led.change(|led| taking.step(led, version, waits))? {
-                None | Some(Step::Full) => break,
-                Some(Step::Given(handout)) => {
-                    end = end.min(Instant::now() + GATHERING_TIME);
-                    taking.add(handout);
+                None | Some(TakeStep::Full) => break,
+                Some(TakeStep::Delivered(delivery)) => {
+                    end = end.min(Instant::now() + BATCHING_TIME);
+                    taking.add(delivery);
                 }
-                Some(Step::Again) => tokio::task::consume_budget().await,
-                Some(Step::Read(read)) => {
+                Some(TakeStep::Again) => tokio::task::consume_budget().await,
+                Some(TakeStep::Read(read)) => {
                     // A read from the log's tail ends at once, and needs no task.
                     let mut reading = Box::pin(read.run(Arc::clone(&self.led), self.owner.clone()));
                     if (&mut reading).now_or_never().is_none() {
@@ -166,28 +169,28 @@ impl QueueMember {
                         let _ = timeout_at(end, read_ended).await;
                     }
                 }
-                Some(Step::Reading) => drop(timeout_at(end, read_ended).await),
-                Some(Step::Nothing) if waits => drop(timeout_at(began + wait, self.woken.notified()).await),
-                Some(Step::Nothing) if has_looked || !taking.handouts.is_empty() => break,
-                Some(Step::Nothing) => {
-                    self.led.change(Led::note_ends);
+                Some(TakeStep::Reading) => drop(timeout_at(end, read_ended).await),
+                Some(TakeStep::Nothing) if waits => drop(timeout_at(began + wait, self.woken.notified()).await),
+                Some(TakeStep::Nothing) if has_looked || !taking.deliveries.is_empty() => break,
+                Some(TakeStep::Nothing) => {
+                    self.led.change(QueueInner::refresh_readable_ends);
                     has_looked = true;
                 }
             }
         }
-        Ok(std::mem::take(&mut taking.handouts))
+        Ok(std::mem::take(&mut taking.deliveries))
     }
 
     /// Why a partition that this server leads is not loaded.
     pub(super) fn load_trouble(&self) -> Option<String> {
-        self.led.change(|led| match led.troubles.get(&Work::Loading) {
-            None if led.surveyed == 0 => Some("the queue is being loaded".to_owned()),
+        self.led.change(|led| match led.troubles.get(&QueueTask::Loading) {
+            None if led.reconciled_version == 0 => Some("the queue is being loaded".to_owned()),
             trouble => trouble.map(|trouble| trouble.text.clone()),
         })
     }
 
     /// Applies the verdicts at once. The future has their outcomes when they are stored.
-    pub fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<HandoutOutcome>> + use<> {
+    pub fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<RangeResult>> + use<> {
         settle(Arc::clone(&self.led), settlements)
     }
 
@@ -197,36 +200,38 @@ impl QueueMember {
     /// When the member does not hold one of the messages. Then no ack counts.
     pub fn settle_held(
         &self,
-        place: StreamPartition,
+        stream_partition: StreamPartition,
         verdicts: &[(Range<Offset>, Verdict)],
     ) -> Result<impl Future<Output = bool> + use<>, NotHeld> {
-        let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, place, verdicts))?;
+        let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, stream_partition, verdicts))?;
         let (led, end) = (Arc::clone(&self.led), Instant::now() + COMMIT_TIMEOUT);
         Ok(async move { led.is_saved_by(end, receipt).await })
     }
 }
 
 pub(super) fn settle(
-    led: Arc<LedQueue>,
+    led: Arc<ActiveQueue>,
     settlements: &[Settlement],
-) -> impl Future<Output = Vec<HandoutOutcome>> + use<> {
+) -> impl Future<Output = Vec<RangeResult>> + use<> {
     let settled = led.change(|led| Vec::from_iter(settlements.iter().map(|it| led.dispatcher.settle(it))));
     let end = Instant::now() + COMMIT_TIMEOUT;
     async move {
         let mut outcomes = Vec::with_capacity(settled.len());
         for settled in settled {
-            outcomes
-                .push(HandoutOutcome { over: settled.over, is_in_doubt: !led.is_saved_by(end, settled.receipt).await });
+            outcomes.push(RangeResult {
+                expired: settled.expired,
+                is_in_doubt: !led.is_saved_by(end, settled.receipt).await,
+            });
         }
         outcomes
     }
 }
 
 /// Gives back messages that have not reached their member.
-pub(super) fn releases(handouts: &[Handout]) -> impl Iterator<Item = Settlement> {
-    handouts.iter().flat_map(|Handout { place, offsets, serial, .. }| {
+pub(super) fn releases(deliveries: &[Delivery]) -> impl Iterator<Item = Settlement> {
+    deliveries.iter().flat_map(|Delivery { stream_partition, offsets, serial, .. }| {
         offsets.iter().map(|it| Settlement {
-            place: *place,
+            stream_partition: *stream_partition,
             offsets: it.clone(),
             serial: *serial,
             verdict: Verdict::Release,
@@ -234,54 +239,54 @@ pub(super) fn releases(handouts: &[Handout]) -> impl Iterator<Item = Settlement>
     })
 }
 
-impl Drop for QueueMember {
+impl Drop for QueueWorker {
     fn drop(&mut self) {
-        self.leave(Parting::Vanishes);
+        self.leave(LeaveReason::Disconnected);
     }
 }
 
 /// One request for messages.
-struct Taking<'a> {
-    member: &'a QueueMember,
-    handouts: Vec<Handout>,
-    left: Want,
+struct TakeInProgress<'a> {
+    worker: &'a QueueWorker,
+    deliveries: Vec<Delivery>,
+    left: TakeLimits,
 }
 
-impl Taking<'_> {
+impl TakeInProgress<'_> {
     /// `None` when the request is complete.
-    fn step(&self, led: &mut Led, version: u64, waits: bool) -> Result<Option<Step>, QueueError> {
-        led.end.clone().map_or(Ok(()), Err)?;
-        let (id, is_full) = (self.member.id, self.left.count == 0 || self.left.bytes == 0);
+    fn step(&self, led: &mut QueueInner, version: u64, waits: bool) -> Result<Option<TakeStep>, QueueError> {
+        led.close_reason.clone().map_or(Ok(()), Err)?;
+        let (id, is_full) = (self.worker.id, self.left.count == 0 || self.left.bytes == 0);
         let step = match is_full {
             _ if led.queue.version != version => return Ok(None),
-            true if !self.handouts.is_empty() || led.dispatcher.offer(id, &[]).is_some() => return Ok(None),
-            true => Step::Nothing,
-            false => led.step(id, self.left, self.handouts.is_empty()),
+            true if !self.deliveries.is_empty() || led.dispatcher.offer(id, &[]).is_some() => return Ok(None),
+            true => TakeStep::Nothing,
+            false => led.step(id, self.left, self.deliveries.is_empty()),
         };
         match step {
-            Step::Nothing if waits => led.dispatcher.wait(id),
+            TakeStep::Nothing if waits => led.dispatcher.wait(id),
             _ => led.dispatcher.stop_waiting(id),
         }
-        if let Step::Given(handout) = &step
-            && let Some(source) = led.source(handout.place)
+        if let TakeStep::Delivered(delivery) = &step
+            && let Some(reader) = led.reader(delivery.stream_partition)
         {
-            source.replica.traffic().went_out(handout.count(), handout.batch.bytes().len() as u64);
+            reader.replica.traffic().went_out(delivery.count(), delivery.batch.bytes().len() as u64);
         }
         Ok(Some(step))
     }
 
-    fn add(&mut self, handout: Handout) {
-        self.left.count = self.left.count.saturating_sub(handout.count());
-        self.left.bytes = self.left.bytes.saturating_sub(handout.plain_bytes());
-        self.handouts.push(handout);
+    fn add(&mut self, delivery: Delivery) {
+        self.left.count = self.left.count.saturating_sub(delivery.count());
+        self.left.bytes = self.left.bytes.saturating_sub(delivery.uncompressed_bytes());
+        self.deliveries.push(delivery);
     }
 }
 
-impl Drop for Taking<'_> {
+impl Drop for TakeInProgress<'_> {
     fn drop(&mut self) {
-        self.member.led.change(|led| {
-            led.dispatcher.stop_waiting(self.member.id);
-            releases(&self.handouts).for_each(|release| drop(led.dispatcher.settle(&release)));
+        self.worker.led.change(|led| {
+            led.dispatcher.stop_waiting(self.worker.id);
+            releases(&self.deliveries).for_each(|release| drop(led.dispatcher.settle(&release)));
         });
     }
 }

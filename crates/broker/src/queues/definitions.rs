@@ -37,7 +37,7 @@ pub struct PutQueue {
     /// Its name.
     pub name: String,
     /// Whether it may exist, and whether it must.
-    pub writes: Writes,
+    pub mode: PutQueueMode,
     /// Settings by name. `None` = the default.
     pub settings: BTreeMap<String, Option<String>>,
     /// What becomes of its streams.
@@ -46,7 +46,7 @@ pub struct PutQueue {
 
 /// Which queues a [`PutQueue`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Writes {
+pub enum PutQueueMode {
     /// A new one. It gets its dead letter stream.
     New,
     /// One that exists. A dead letter stream that the request names is made if it is missing.
@@ -140,25 +140,25 @@ impl QueueCalls<'_> {
         self.check_level()?;
         let name =
             GroupId::new(&request.name).map_err(|error| invalid(format_args!("the name of a queue: {error}")))?;
-        let before = match (request.writes, self.known(&request.name)) {
-            (Writes::New, Some(_)) => return Err(QueueError::Exists(request.name.clone())),
-            (Writes::Existing, None) => Some(self.find(&request.name).await?),
+        let before = match (request.mode, self.known(&request.name)) {
+            (PutQueueMode::New, Some(_)) => return Err(QueueError::Exists(request.name.clone())),
+            (PutQueueMode::Existing, None) => Some(self.find(&request.name).await?),
             (_, known) => known,
         };
-        let new = || Queue::new(name, Some(owner.clone()), request.writes != Writes::New);
+        let new = || Queue::new(name, Some(owner.clone()), request.mode != PutQueueMode::New);
         let mut after = before.as_deref().cloned().unwrap_or_else(new);
-        if request.writes == Writes::ShareGroup {
-            super::member::check_takes_members(&after)?;
+        if request.mode == PutQueueMode::ShareGroup {
+            super::worker::check_accepts_workers(&after)?;
             after.is_share_group = true;
         }
         change_settings(&mut after, request)?;
         self.change_streams(&mut after, &request.streams).await?;
         let mut plan = QueuePlan { before, targets: targets_of(&after), after, missing: Vec::new() };
-        if plan.after.streams.is_empty() && request.writes == Writes::New {
+        if plan.after.streams.is_empty() && request.mode == PutQueueMode::New {
             return Err(invalid("a queue needs a stream"));
         }
-        if request.writes == Writes::New
-            || request.writes == Writes::Existing && request.settings.contains_key("dead-letter")
+        if request.mode == PutQueueMode::New
+            || request.mode == PutQueueMode::Existing && request.settings.contains_key("dead-letter")
         {
             self.plan_streams(&mut plan)?;
         }
@@ -334,7 +334,7 @@ impl QueueCalls<'_> {
 
 fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueError> {
     let (mut texts, had_reports) = (queue.texts().clone(), queue.settings().reports);
-    if request.writes == Writes::New && !request.settings.contains_key("dead-letter") {
+    if request.mode == PutQueueMode::New && !request.settings.contains_key("dead-letter") {
         let own = stream_name(&own_dead_letter_stream(queue));
         let own = own.map_err(|error| invalid(format_args!("{error}. Name another stream with `dead-letter`")))?;
         texts.insert("dead-letter".to_owned(), own.to_string());
@@ -346,7 +346,7 @@ fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueErr
         };
         // The metadata keeps each setting as its own text, because that of a client can have any length.
         let mut settings = queue.settings().clone();
-        let stored = match request.writes == Writes::GroupConfigs && name.contains('.') {
+        let stored = match request.mode == PutQueueMode::GroupConfigs && name.contains('.') {
             true => None,
             false => settings.set(name, text).map(|()| settings.texts().into_iter().find(|(it, _)| it == name))?,
         };
@@ -354,7 +354,9 @@ fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueErr
     }
     queue.set_texts(texts)?;
     match queue.settings() {
-        it if it.reports != had_reports && request.writes != Writes::New => Err(invalid("`reports` cannot be changed")),
+        it if it.reports != had_reports && request.mode != PutQueueMode::New => {
+            Err(invalid("`reports` cannot be changed"))
+        }
         it if it.reports && !it.dead_letter_body => Err(invalid("a queue with `reports` needs `dead-letter-body`")),
         it if it.reports
             && it.dead_letter.as_ref().is_some_and(|it| it.as_str() == retry_stream(queue.name.as_str())) =>

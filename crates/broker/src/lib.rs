@@ -128,7 +128,7 @@ pub use liftbridge_partition::{
     topic_config,
 };
 pub use link_service::LinkService;
-pub use links::{PositionCopy, PositionKind, Positions, QueueFacts};
+pub use links::{PositionCopy, PositionKind, Positions, QueueDefinition};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

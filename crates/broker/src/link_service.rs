@@ -12,7 +12,7 @@ pub trait LinkService: Send + Sync {
     fn answer(&self, question: Bytes) -> BoxFuture<'_, Bytes>;
 
     /// The part of the status that this server knows.
-    fn status_here(&self) -> Vec<LinkedStream>;
+    fn local_status(&self) -> Vec<LinkedStream>;
 
     /// The status of the whole cluster.
     fn status(&self) -> BoxFuture<'_, Vec<LinkedStream>>;

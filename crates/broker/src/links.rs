@@ -21,7 +21,7 @@ use liftbridge_types::{
 
 pub use liftbridge_groups::PositionCopy;
 
-pub use self::positions::{PositionKind, Positions, QueueFacts};
+pub use self::positions::{PositionKind, Positions, QueueDefinition};
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
 use crate::inflows::{Copier, set_inflow};
@@ -68,7 +68,7 @@ impl LinkCalls<'_> {
     }
 
     /// The settings that these overrides give on this server.
-    pub fn applied(self, overrides: &SettingOverrides) -> StreamSettings {
+    pub fn effective_settings(self, overrides: &SettingOverrides) -> StreamSettings {
         self.node.replicas.stream_defaults.with_overrides(overrides)
     }
 
@@ -240,13 +240,13 @@ impl Node {
 
     /// The linked streams as far as this server knows them.
     pub(crate) fn linked_streams(&self) -> Vec<LinkedStream> {
-        self.link_service().map(|service| service.status_here()).unwrap_or_default()
+        self.link_service().map(|service| service.local_status()).unwrap_or_default()
     }
 
     /// What operators should know about links. It names no stream, because they may not see all.
     pub(crate) fn link_trouble(&self) -> Option<String> {
         let service = self.link_service()?;
-        let mut degraded = service.status_here();
+        let mut degraded = service.local_status();
         degraded.retain(|it| it.is_degraded);
         if degraded.is_empty() {
             return None;

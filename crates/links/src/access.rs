@@ -8,8 +8,8 @@ use liftbridge_broker::LinkError;
 use liftbridge_proto::v1::{LinkRulesResponse, PositionsRequest, Role};
 
 use crate::Links;
+use crate::controller::refused;
 use crate::source::{group_name, positions_from_wire};
-use crate::steward::refused;
 
 impl Links {
     /// The source's rules for the linked streams and their groups, with the roles that they name. A renamed stream has
@@ -28,7 +28,7 @@ impl Links {
             positions.into_iter().filter_map(positions_from_wire).map(|it| group_name(&it).to_owned()),
         );
         let access =
-            remote.builder(&remote.answering_server())?.connect().await.map_err(LinkError::unavailable)?.access();
+            remote.builder(&remote.current_server())?.connect().await.map_err(LinkError::unavailable)?.access();
         let (rules, mut roles) =
             (access.rules(None, None).await.map_err(refused)?.rules, access.roles().await.map_err(refused)?);
         let linked =

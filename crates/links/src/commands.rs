@@ -12,9 +12,9 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{StreamSetting, WrittenAddress, matches_name};
 
 use crate::Links;
-use crate::rules::conflicts::Conflicts;
+use crate::controller::{MatchedStream, matching_pattern, refused};
+use crate::rules::conflicts::ConflictPolicy;
 use crate::source::PATTERNS_MAX;
-use crate::steward::{Chosen, chosen_by, refused};
 use crate::stored::{Link, Stream};
 
 const LINKS_MAX: usize = 1000;
@@ -34,12 +34,12 @@ impl Links {
         let change = match change.ok_or_else(|| refused("this server does not know the change"))? {
             Change::Add(address) => return self.add(name, address).await.map(said),
             Change::Remove(pattern) => return self.remove(self.link(&name)?, &pattern).await.map(said),
-            Change::Mirror(options) => return self.choose(self.link(&name)?, options, false).await.map(said),
-            Change::Merge(options) => return self.choose(self.link(&name)?, options, true).await.map(said),
+            Change::Mirror(options) => return self.add_pattern(self.link(&name)?, options, false).await.map(said),
+            Change::Merge(options) => return self.add_pattern(self.link(&name)?, options, true).await.map(said),
             change => change,
         };
         let (is_pattern, mut answer) = (name.contains('*'), ChangeLinkResponse::default());
-        let streams = self.here().state(|state| {
+        let streams = self.local().state(|state| {
             Vec::from_iter(
                 state
                     .streams()
@@ -184,7 +184,12 @@ impl Links {
     }
 
     /// Adds a pattern. A stream that it names exactly is linked at once, so the operator sees a refusal.
-    async fn choose(&self, mut link: Link, options: LinkPattern, is_merge: bool) -> Result<Vec<String>, LinkError> {
+    async fn add_pattern(
+        &self,
+        mut link: Link,
+        options: LinkPattern,
+        is_merge: bool,
+    ) -> Result<Vec<String>, LinkError> {
         check_options(&options, is_merge)?;
         let others = if is_merge { &link.stored.mirrors } else { &link.stored.merges };
         if others.iter().any(|it| it.pattern == options.pattern) {
@@ -193,15 +198,16 @@ impl Links {
         let (cluster, mut lines) = (self.describe_source(&link, &options.pattern).await?, Vec::new());
         // The streams that exist now are older than the pattern, whatever the two clocks say.
         let newest = cluster.streams.iter().map(|it| it.identity.saturating_add(1)).max();
-        let options = LinkPattern { since: self.here().now().as_nanos().max(newest.unwrap_or_default()), ..options };
-        for stream in cluster.streams.iter().filter(|it| chosen_by(std::slice::from_ref(&options), it).is_some()) {
-            let chosen = Chosen { cluster: &cluster, stream, options: &options };
-            let name = chosen.name_here();
+        let options = LinkPattern { since: self.local().now().as_nanos().max(newest.unwrap_or_default()), ..options };
+        for stream in cluster.streams.iter().filter(|it| matching_pattern(std::slice::from_ref(&options), it).is_some())
+        {
+            let matched = MatchedStream { cluster: &cluster, stream, options: &options };
+            let name = matched.local_name();
             let is_linked = self
                 .stream(&name)
                 .is_some_and(|own| own.sources_in(&cluster.cluster_id).any(|it| it.identity == stream.identity));
             if is_linked || stream.name == options.pattern {
-                self.link_at_once(&name, chosen, is_merge).await.map_err(|error| match error {
+                self.link_stream(&name, matched, is_merge).await.map_err(|error| match error {
                     LinkError::Refused(reason) => refused(format_args!("`{name}`: {reason}")),
                     error => error,
                 })?;
@@ -217,19 +223,19 @@ impl Links {
         self.put_bounded(link).await.map(|()| lines)
     }
 
-    async fn link_at_once(&self, name: &str, chosen: Chosen<'_>, is_merge: bool) -> Result<(), LinkError> {
+    async fn link_stream(&self, name: &str, matched: MatchedStream<'_>, is_merge: bool) -> Result<(), LinkError> {
         if is_merge {
-            return self.add_merge(name, chosen).await;
+            return self.add_merge(name, matched).await;
         }
-        if chosen.stream.name == SCHEMAS.name {
-            self.here().schemas_stream().await?;
+        if matched.stream.name == SCHEMAS.name {
+            self.local().schemas_stream().await?;
         }
         match self.stream(name) {
-            Some(own) => self.adopt_mirror(own, chosen).await,
-            None if self.identities().contains(&chosen.stream.identity) => {
+            Some(own) => self.adopt_mirror(own, matched).await,
+            None if self.identities().contains(&matched.stream.identity) => {
                 Err(refused("the stream is here under another name"))
             }
-            None => self.create_mirror(name, chosen).await,
+            None => self.create_mirror(name, matched).await,
         }
     }
 }
@@ -242,7 +248,7 @@ fn check_options(options: &LinkPattern, is_merge: bool) -> Result<(), LinkError>
     if !options.rename.is_empty() && !options.rename.contains('%') && !is_one && !is_merge {
         return Err(refused("`--as` needs a `%` for the name in the source"));
     }
-    if !options.conflicts.is_empty() && (!is_merge || Conflicts::named(&options.conflicts).is_none()) {
+    if !options.conflicts.is_empty() && (!is_merge || ConflictPolicy::from_name(&options.conflicts).is_none()) {
         return Err(refused("`--conflicts` is for merges, and is `all`, `latest` or `report`"));
     }
     options.own_settings.iter().try_for_each(|name| name.parse::<StreamSetting>().map(drop).map_err(refused))

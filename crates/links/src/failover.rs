@@ -9,8 +9,8 @@ use liftbridge_proto::v1::{LinkPattern, LinkedStreamStatus};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use crate::Links;
+use crate::controller::{MatchedStream, matching_pattern, refused};
 use crate::rules::roles;
-use crate::steward::{Chosen, chosen_by, refused};
 use crate::stored::{Link, Stream};
 
 /// More than a source takes between its last contact and its end.
@@ -33,7 +33,7 @@ impl Links {
             return Ok(Vec::new());
         }
         // Writers with concurrency control count offsets.
-        let counts = self.here().applied(&stream.agreed.overrides).optimistic_concurrency_control;
+        let counts = self.local().effective_settings(&stream.agreed.overrides).optimistic_concurrency_control;
         let skipped = skipped.unwrap_or(if counts { 0 } else { SKIPPED_OFFSETS });
         if skipped > SKIPPED_OFFSETS_MAX {
             return Err(refused(format_args!("a takeover skips at most {SKIPPED_OFFSETS_MAX} offsets")));
@@ -67,7 +67,7 @@ impl Links {
                 "its source is a mirror, too: a switch takes the place of the cluster that is writable",
             ));
         }
-        let until = self.here().now().plus(within.min(SWITCH_TIME_MAX)).as_nanos();
+        let until = self.local().now().plus(within.min(SWITCH_TIME_MAX)).as_nanos();
         let changed = self.change_stream(stream.name(), |it| {
             if it.stored.handover.is_some() || it.stored.mirrored.is_none() {
                 return Err(refused("it is changing its writer already"));
@@ -82,7 +82,7 @@ impl Links {
     /// Makes a stream the mirror of the linked cluster that has taken it over last.
     pub(crate) async fn rejoin(&self, stream: &Stream) -> Lines {
         let (own, mut failure, mut writers) = (&stream.stored, None, Vec::new());
-        if !self.may_travel(stream.name()) || !own.merged.is_empty() {
+        if !self.is_linkable(stream.name()) || !own.merged.is_empty() {
             return Ok(Vec::new());
         }
         for link in self.links() {
@@ -109,10 +109,10 @@ impl Links {
     pub(crate) async fn accept(&self, stream: &Stream, is_pattern: bool) -> Lines {
         let (name, mut lines) = (stream.name(), Vec::new());
         for (partition, _) in stream.agreed.numbered_partitions() {
-            let feeds = self.notes(stream, partition).stored.feeds;
+            let feeds = self.partition_state(stream, partition).stored.feeds;
             let objections = feeds.iter().filter(|feed| !feed.objection.is_empty());
             lines.extend(objections.map(|feed| format!("{name}/{partition}  goes on after `{}`", feed.objection)));
-            let noted = self.note(stream, partition, |notes| {
+            let noted = self.update_partition_state(stream, partition, |notes| {
                 for feed in notes.stored.feeds.iter_mut().filter(|feed| !feed.objection.is_empty()) {
                     feed.accepted = std::mem::take(&mut feed.objection);
                 }
@@ -134,13 +134,13 @@ impl Links {
         }
         // The warning about two writers must not end by the way.
         if lines.is_empty() && !is_pattern {
-            lines.extend(self.accept_demoted_rival(stream).await?);
+            lines.extend(self.accept_demoted_competing_source(stream).await?);
         }
         Ok(lines)
     }
 
     /// A former source that mirrors a third cluster may follow this one by now. Only the operator can tell.
-    async fn accept_demoted_rival(&self, stream: &Stream) -> Result<Option<String>, LinkError> {
+    async fn accept_demoted_competing_source(&self, stream: &Stream) -> Result<Option<String>, LinkError> {
         let Some(rival) = &stream.stored.rival else { return Ok(None) };
         let Some(link) = self.link_to(&rival.cluster_id) else { return Ok(None) };
         let described = self.describe_source(&link, &rival.stream).await.into_iter().flat_map(|it| it.streams);
@@ -165,7 +165,7 @@ impl Links {
         let theirs =
             cluster.streams.first().ok_or_else(|| refused("its source is gone, and this may be the last copy"))?;
         if theirs.identity == stream.stored.identity {
-            self.check_compared(stream)?;
+            self.check_strays_known(stream)?;
         }
         let strays: u64 = self.stray_ranges(stream).iter().map(|it| it.end - it.start).sum();
         if is_trial {
@@ -181,14 +181,15 @@ impl Links {
         }
         let mut options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
         // A former source has no pattern. With one, the controller creates the mirror if this server fails in between.
-        if chosen_by(&link.stored.mirrors, theirs).is_none() {
+        if matching_pattern(&link.stored.mirrors, theirs).is_none() {
             options.pattern.clone_from(&theirs.name);
             options.rename = if name == theirs.name { String::new() } else { name.to_owned() };
             link.stored.mirrors.push(options.clone());
             self.put_link(link).await?;
         }
-        self.here().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
-        let created = self.create_mirror(name, Chosen { cluster: &cluster, stream: theirs, options: &options }).await;
+        self.local().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
+        let created =
+            self.create_mirror(name, MatchedStream { cluster: &cluster, stream: theirs, options: &options }).await;
         // The controller may have been first.
         created.or_else(|error| self.stream(name).map(drop).ok_or(error))?;
         Ok(vec![format!("{name}  is copied anew")])

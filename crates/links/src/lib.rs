@@ -5,32 +5,32 @@
 //! |---|---|
 //! | `rules` | marks, gaps, credit, conflicts, positions, settings and roles; no I/O |
 //! | `stored` | links and linked streams in the metadata |
-//! | `own_log` | reads of a partition that is led here |
+//! | `local_log` | reads of a partition that is led here |
 //! | `source` | what a server answers to the links of other clusters |
-//! | [`port`], `remote`, `call` | the way to another cluster, and the call that carries the batches |
-//! | `feed` | one partition's copy of one other partition, on its leader |
-//! | `steward` | the controller's part: new streams, settings, positions, switches and takeovers |
-//! | `running` | starts and ends feeds and stewards as the metadata changes |
+//! | [`port`], `remote`, `copy_call` | the way to another cluster, and the call that carries the batches |
+//! | `fetcher` | one partition's copy of one other partition, on its leader |
+//! | `controller` | the controller's part: new streams, settings, positions, switches and takeovers |
+//! | `supervisor` | starts and ends feeds and stewards as the metadata changes |
 //! | `commands`, `failover`, `strays`, `access` | what operators ask for |
-//! | `board`, `status` | how the links are doing |
+//! | `local_status`, `status` | how the links are doing |
 
 mod access;
-mod board;
-mod call;
 mod commands;
+mod controller;
+mod copy_call;
 mod failover;
-mod feed;
-mod own_log;
+mod fetcher;
+mod local_log;
+mod local_status;
 pub mod port;
 mod remote;
 mod rules;
-mod running;
 mod source;
+mod state;
 mod status;
-mod steward;
 mod stored;
 mod strays;
-mod trouble;
+mod supervisor;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -73,8 +73,8 @@ pub struct Links {
     broker: Broker,
     config: LinksConfig,
     dialer: Option<Arc<dyn port::Dialer>>,
-    remotes: Mutex<BTreeMap<String, Arc<remote::Remote>>>,
-    board: Mutex<board::Board>,
+    remotes: Mutex<BTreeMap<String, Arc<remote::RemoteCluster>>>,
+    local_status: Mutex<local_status::LocalStatus>,
     /// The calls that share [`LinksConfig::bytes_max`].
     call_count: Arc<AtomicUsize>,
     /// The feeds that share the memory for keys.
@@ -85,14 +85,14 @@ pub struct Links {
 impl Links {
     /// Links that answer, but copy nothing until they [run](Self::run). Without a `dialer` they use gRPC.
     pub fn new(broker: Broker, config: LinksConfig, dialer: Option<Arc<dyn port::Dialer>>) -> Arc<Self> {
-        let (remotes, board, call_count, index_count) = Default::default();
+        let (remotes, local_status, call_count, index_count) = Default::default();
         let unpacked = Semaphore::new(UNPACKED_BYTES_MAX as usize);
-        let links = Arc::new(Self { broker, config, dialer, remotes, board, call_count, index_count, unpacked });
-        links.here().serve(Arc::downgrade(&links) as Weak<dyn LinkService>);
+        let links = Arc::new(Self { broker, config, dialer, remotes, local_status, call_count, index_count, unpacked });
+        links.local().serve(Arc::downgrade(&links) as Weak<dyn LinkService>);
         links
     }
 
-    fn here(&self) -> LinkCalls<'_> {
+    fn local(&self) -> LinkCalls<'_> {
         self.broker.links()
     }
 }

@@ -14,9 +14,9 @@ use liftbridge_proto::v1::{
 use tonic::{Response, Status};
 
 /// The outcome of a call.
-pub type Answer<T> = BoxFuture<'static, Result<T, Status>>;
+pub type ResponseFuture<T> = BoxFuture<'static, Result<T, Status>>;
 /// What a source sends in a `Copy` call.
-pub type Pieces = BoxStream<'static, Result<CopyPiece, Status>>;
+pub type PieceStream = BoxStream<'static, Result<CopyPiece, Status>>;
 
 /// Takes the place of gRPC, with its certificates and logins.
 pub trait Dialer: Debug + Send + Sync {
@@ -27,22 +27,22 @@ pub trait Dialer: Debug + Send + Sync {
 /// The calls of `liftbridge.v1.Links` that links make.
 pub trait SourceServer: Debug + Send + Sync {
     /// `Describe`.
-    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription>;
+    fn describe(&self, request: DescribeSourceRequest) -> ResponseFuture<SourceDescription>;
     /// `Positions`.
-    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse>;
+    fn positions(&self, request: PositionsRequest) -> ResponseFuture<PositionsResponse>;
     /// `Demote`.
-    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse>;
+    fn demote(&self, request: DemoteRequest) -> ResponseFuture<DemoteResponse>;
     /// `ReturnStrays`.
-    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse>;
+    fn return_strays(&self, request: ReturnStraysRequest) -> ResponseFuture<ChangeLinkResponse>;
     /// `Copy`.
-    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces>;
+    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> ResponseFuture<PieceStream>;
 }
 
 #[derive(Debug)]
-pub(crate) struct ByGrpc(pub(crate) LinksClient);
+pub(crate) struct GrpcSourceServer(pub(crate) LinksClient);
 
-impl ByGrpc {
-    fn call<T, F>(&self, call: impl FnOnce(LinksClient) -> F) -> Answer<T>
+impl GrpcSourceServer {
+    fn call<T, F>(&self, call: impl FnOnce(LinksClient) -> F) -> ResponseFuture<T>
     where
         F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
@@ -50,24 +50,24 @@ impl ByGrpc {
     }
 }
 
-impl SourceServer for ByGrpc {
-    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription> {
+impl SourceServer for GrpcSourceServer {
+    fn describe(&self, request: DescribeSourceRequest) -> ResponseFuture<SourceDescription> {
         self.call(|mut it| async move { it.describe(request).await })
     }
 
-    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse> {
+    fn positions(&self, request: PositionsRequest) -> ResponseFuture<PositionsResponse> {
         self.call(|mut it| async move { it.positions(request).await })
     }
 
-    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse> {
+    fn demote(&self, request: DemoteRequest) -> ResponseFuture<DemoteResponse> {
         self.call(|mut it| async move { it.demote(request).await })
     }
 
-    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse> {
+    fn return_strays(&self, request: ReturnStraysRequest) -> ResponseFuture<ChangeLinkResponse> {
         self.call(|mut it| async move { it.return_strays(request).await })
     }
 
-    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces> {
+    fn copy(&self, requests: BoxStream<'static, CopyRequest>) -> ResponseFuture<PieceStream> {
         self.call(|mut it| async move { Ok(it.copy(requests).boxed().await?.map(StreamExt::boxed)) })
     }
 }

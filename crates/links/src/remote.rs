@@ -13,17 +13,17 @@ use liftbridge_types::{WrittenAddress, is_loopback};
 use parking_lot::Mutex;
 
 use crate::Links;
-use crate::call::{Call, Slot};
-use crate::port::{Answer, ByGrpc, Dialer, SourceServer};
-use crate::rules::credit::{Share, WINDOW_BYTES_MAX};
+use crate::copy_call::{CopyCall, Slot};
+use crate::port::{Dialer, GrpcSourceServer, ResponseFuture, SourceServer};
+use crate::rules::credit::{CallLimits, WINDOW_BYTES_MAX};
+use crate::state::{CopyStatus, State, waiting};
 use crate::stored::Link;
-use crate::trouble::{State, Trouble, waiting};
 
 /// How long a question may take. It shares a slow link with the batches.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
-pub(crate) struct Remote {
+pub(crate) struct RemoteCluster {
     /// Empty before the first contact.
     pub(crate) cluster_id: String,
     address: LinkAddress,
@@ -32,18 +32,18 @@ pub(crate) struct Remote {
     /// The calls of all links, and of this one.
     all_calls: Arc<AtomicUsize>,
     own_calls: AtomicUsize,
-    calls: Mutex<HashMap<String, Call>>,
+    calls: Mutex<HashMap<String, CopyCall>>,
     /// The server for questions. After a failure it is the next one.
-    turn: AtomicUsize,
+    server_index: AtomicUsize,
     client: Mutex<Option<Arc<dyn SourceServer>>>,
     dialer: Option<Arc<dyn Dialer>>,
 }
 
 impl Links {
     /// The same one for as long as the link's address stays.
-    pub(crate) fn remote(&self, link: &Link) -> Arc<Remote> {
+    pub(crate) fn remote(&self, link: &Link) -> Arc<RemoteCluster> {
         let mut remotes = self.remotes.lock();
-        let is_current = |it: &&Arc<Remote>| {
+        let is_current = |it: &&Arc<RemoteCluster>| {
             Some(&it.address) == link.stored.address.as_ref() && it.cluster_id == link.stored.cluster_id
         };
         let remote =
@@ -52,9 +52,9 @@ impl Links {
         remote
     }
 
-    pub(crate) fn new_remote(&self, link: &Link) -> Remote {
-        let (own_calls, calls, turn, client) = Default::default();
-        Remote {
+    pub(crate) fn new_remote(&self, link: &Link) -> RemoteCluster {
+        let (own_calls, calls, server_index, client) = Default::default();
+        RemoteCluster {
             cluster_id: link.stored.cluster_id.clone(),
             address: link.stored.address.clone().unwrap_or_default(),
             folder: self.config.directory.as_ref().map(|directory| directory.join(&link.name)),
@@ -62,7 +62,7 @@ impl Links {
             all_calls: Arc::clone(&self.call_count),
             own_calls,
             calls,
-            turn,
+            server_index,
             client,
             dialer: self.dialer.clone(),
         }
@@ -73,23 +73,23 @@ fn is_on_this_machine(address: &str) -> bool {
     WrittenAddress::parse(address).is_ok_and(|it| it.host.is_none_or(|host| is_loopback(&host)))
 }
 
-impl Remote {
-    /// One of the link's servers. Each `turn` gives the next one.
-    pub(crate) fn server(&self, turn: usize) -> String {
+impl RemoteCluster {
+    /// One of the link's servers. Each `server_index` gives the next one.
+    pub(crate) fn server(&self, server_index: usize) -> String {
         let servers = &self.address.servers;
-        servers.get(turn.checked_rem(servers.len()).unwrap_or_default()).cloned().unwrap_or_default()
+        servers.get(server_index.checked_rem(servers.len()).unwrap_or_default()).cloned().unwrap_or_default()
     }
 
     /// The server that has answered the last question.
-    pub(crate) fn answering_server(&self) -> String {
-        self.server(self.turn.load(Ordering::Relaxed))
+    pub(crate) fn current_server(&self) -> String {
+        self.server(self.server_index.load(Ordering::Relaxed))
     }
 
     pub(crate) fn route(&self, server: &str, advertised: String) -> String {
         self.address.routes.get(server).cloned().unwrap_or(advertised)
     }
 
-    fn file(&self, name: &str) -> Result<Option<String>, Trouble> {
+    fn file(&self, name: &str) -> Result<Option<String>, CopyStatus> {
         let Some(path) = self.folder.as_ref().map(|folder| folder.join(name)) else { return Ok(None) };
         match std::fs::read_to_string(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -101,7 +101,7 @@ impl Remote {
         }
     }
 
-    pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, Trouble> {
+    pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, CopyStatus> {
         let (mut builder, authority) = (Client::builder([address]), self.file("ca.pem")?);
         let identity = self.file("cert.pem")?.zip(self.file("key.pem")?);
         if self.address.is_plaintext {
@@ -123,38 +123,41 @@ impl Remote {
         Ok(builder.credentials(credentials.ok_or_else(unusable)?))
     }
 
-    pub(crate) fn dial(&self, address: &str) -> Result<Arc<dyn SourceServer>, Trouble> {
+    pub(crate) fn dial(&self, address: &str) -> Result<Arc<dyn SourceServer>, CopyStatus> {
         if let Some(dialer) = &self.dialer {
             return Ok(dialer.dial(address));
         }
         let client = self.builder(address)?.for_link(u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX));
-        Ok(Arc::new(ByGrpc(client.map_err(|error| State::Refused.because(error))?)))
+        Ok(Arc::new(GrpcSourceServer(client.map_err(|error| State::Refused.because(error))?)))
     }
 
     /// Asks one server. After a failure, the next question goes to another one.
-    pub(crate) async fn ask<T>(&self, call: impl FnOnce(&dyn SourceServer) -> Answer<T>) -> Result<T, Trouble> {
+    pub(crate) async fn ask<T>(
+        &self,
+        call: impl FnOnce(&dyn SourceServer) -> ResponseFuture<T>,
+    ) -> Result<T, CopyStatus> {
         let known = self.client.lock().clone();
         let asking = async {
-            let client = known.map_or_else(|| self.dial(&self.answering_server()), Ok)?;
-            let answer = tokio::time::timeout(TIMEOUT, call(&*client)).await;
-            Ok::<_, Trouble>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
+            let client = known.map_or_else(|| self.dial(&self.current_server()), Ok)?;
+            let answer = tokio::time::timeout(REQUEST_TIMEOUT, call(&*client)).await;
+            Ok::<_, CopyStatus>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
         };
         let outcome = asking.await;
-        self.turn.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
+        self.server_index.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
         *self.client.lock() = outcome.as_ref().ok().map(|(client, _)| Arc::clone(client));
         outcome.map(|(_, answer)| answer)
     }
 
     /// Asks one server after the other, until one answers.
-    pub(crate) async fn describe(&self, request: DescribeSourceRequest) -> Result<SourceDescription, Trouble> {
+    pub(crate) async fn describe(&self, request: DescribeSourceRequest) -> Result<SourceDescription, CopyStatus> {
         let mut failure = waiting("the link has no servers");
         for _ in &self.address.servers {
             let request = request.clone();
             match self.ask(|it| it.describe(request)).await {
                 Ok(found) if found.cluster_id == self.cluster_id || self.cluster_id.is_empty() => return Ok(found),
-                Ok(found) => return Err(another_cluster(&found.cluster_id)),
-                Err(trouble) if trouble.state == State::Waiting => failure = trouble,
-                Err(trouble) => return Err(trouble),
+                Ok(found) => return Err(wrong_cluster(&found.cluster_id)),
+                Err(status) if status.state == State::Waiting => failure = status,
+                Err(status) => return Err(status),
             }
         }
         Err(failure)
@@ -166,7 +169,7 @@ impl Remote {
         calls.retain(|_, call| !call.is_over());
         // On one machine, packing costs more than it saves.
         let compresses = !is_on_this_machine(address) || !self.address.routes.is_empty();
-        calls.entry(address.to_owned()).or_insert_with(|| Call::begin(self, address, compresses)).want(want)
+        calls.entry(address.to_owned()).or_insert_with(|| CopyCall::begin(self, address, compresses)).want(want)
     }
 
     /// Counts a call that begins or ends.
@@ -180,13 +183,13 @@ impl Remote {
         }
     }
 
-    pub(crate) fn share(&self) -> Share {
+    pub(crate) fn call_limits(&self) -> CallLimits {
         let [all, own] = [&*self.all_calls, &self.own_calls].map(|it| it.load(Ordering::Relaxed).max(1) as u64);
-        Share { window_bytes: self.bytes_max / all, bytes_per_second: self.address.bytes_per_second.div_ceil(own) }
+        CallLimits { window_bytes: self.bytes_max / all, bytes_per_second: self.address.bytes_per_second.div_ceil(own) }
     }
 }
 
-pub(crate) fn another_cluster(id: &str) -> Trouble {
+pub(crate) fn wrong_cluster(id: &str) -> CopyStatus {
     State::Refused.because(format_args!(
         "another cluster ({id:.64}) has the link's address now: remove the link, and add it anew"
     ))

@@ -5,7 +5,7 @@ mod copying;
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{LinkError, PositionKind, Positions, QueueFacts};
+use liftbridge_broker::{LinkError, PositionKind, Positions, QueueDefinition};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
 use liftbridge_proto::v1::{
@@ -41,7 +41,7 @@ impl Links {
     ) -> Result<SourceDescription, LinkError> {
         self.check_ready()?;
         let cluster_id = self.broker.cluster_id();
-        let version = self.here().version();
+        let version = self.local().version();
         let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
             request.patterns.into_iter().partition(|it| it.contains('*'));
         if patterns.len() > PATTERNS_MAX || patterns.iter().any(|pattern| pattern.len() > PATTERN_BYTES_MAX) {
@@ -51,7 +51,7 @@ impl Links {
         }
         let mut all = Vec::new();
         if version != request.known_version {
-            all = self.here().state(|state| state.streams().iter().map(|stream| stream.name.clone()).collect());
+            all = self.local().state(|state| state.streams().iter().map(|stream| stream.name.clone()).collect());
         }
         let client = caller.clone();
         let is_wanted = move |name: &StreamName| {
@@ -62,27 +62,27 @@ impl Links {
         let wanted = self.broker.compute().matching(caller.owner(), all, is_wanted).await;
         let wanted = wanted.map_err(|full| LinkError::Refused(full.to_string()))?;
         let streams =
-            wanted.iter().filter(|name| self.may_travel(name.as_str())).filter_map(|name| self.stream(name.as_str()));
+            wanted.iter().filter(|name| self.is_linkable(name.as_str())).filter_map(|name| self.stream(name.as_str()));
         Ok(SourceDescription {
             cluster_id,
             version,
-            schema_registry: self.here().schema_registry(),
+            schema_registry: self.local().schema_registry(),
             streams: streams.map(|stream| self.source_stream(&stream)).collect(),
         })
     }
 
     pub(crate) fn check_ready(&self) -> Result<(), LinkError> {
         self.broker.ready().map_err(LinkError::Unavailable)?;
-        self.here().check_level()
+        self.local().check_level()
     }
 
     /// The other streams of the servers mean nothing in another cluster.
-    pub(crate) fn may_travel(&self, name: &str) -> bool {
+    pub(crate) fn is_linkable(&self, name: &str) -> bool {
         name == SCHEMAS.name || !self.broker.is_servers_stream(name)
     }
 
     fn source_stream(&self, stream: &Stream) -> SourceStream {
-        let gaps = self.here().state(|state| {
+        let gaps = self.local().state(|state| {
             let partitions = state.links().streams.get(stream.name()).into_iter().flat_map(|it| &it.partitions);
             partitions.flat_map(|(id, it)| it.gaps.iter().map(|gap| span(*id, gap))).collect()
         });
@@ -91,7 +91,7 @@ impl Links {
             identity: stream.stored.identity,
             subject: stream.agreed.subject.to_string(),
             partitions: u32::try_from(stream.agreed.partitions.len()).unwrap_or(u32::MAX),
-            settings: encode_settings(&settings::told(&self.here().applied(&stream.agreed.overrides))),
+            settings: encode_settings(&settings::exported(&self.local().effective_settings(&stream.agreed.overrides))),
             generation: stream.stored.generation,
             source_cluster: stream.stored.mirrored.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
             conflicts: stream.stored.conflicts.clone(),
@@ -131,8 +131,8 @@ impl Links {
         }
         let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
         let question = LinkQuestion { positions, mirrors: Vec::new() }.encode_to_vec().into();
-        let mut all = self.here().queue_positions(streams).await?;
-        for answer in self.here().ask(&self.here().coordinators_of_positions()?, question).await {
+        let mut all = self.local().queue_positions(streams).await?;
+        for answer in self.local().ask(&self.local().position_coordinators()?, question).await {
             let answer = answer.and_then(|bytes| LinkAnswer::decode(bytes).ok()).filter(|it| !it.is_partial);
             let answer =
                 answer.ok_or_else(|| LinkError::unavailable("a server that keeps positions does not answer"))?;
@@ -163,7 +163,7 @@ impl Links {
         }
         let is_linked = self.link_to(&request.cluster_id).is_some();
         let changed = self.change_stream(&request.stream, |stream| {
-            if !self.may_travel(stream.name())
+            if !self.is_linkable(stream.name())
                 || stream.stored.mirrored.is_none() && stream.agreed.overrides.topic_configs.is_mirror()
             {
                 return Err(LinkError::Refused("the stream takes no publishers there".to_owned()));
@@ -185,7 +185,7 @@ pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
 
 pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
     let Positions { kind, name, stream, offsets, texts, is_own, has_members, queue } = positions;
-    let QueueFacts { settings, is_share_group, has_kafka_defaults } = queue;
+    let QueueDefinition { settings, is_share_group, has_kafka_defaults } = queue;
     let (kind, (partitions, offsets)) = (kind_name(kind).to_owned(), offsets.into_iter().unzip());
     let (texts, settings) = (texts.into_iter().collect(), settings.into_iter().collect());
     GroupPositions {
@@ -206,7 +206,7 @@ pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
 /// `None` for a kind of a later release.
 pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
     let GroupPositions { name, stream, is_own, has_members, is_share_group, has_kafka_defaults, .. } = wire;
-    let queue = QueueFacts { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults };
+    let queue = QueueDefinition { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults };
     let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
     let (offsets, texts) = (wire.partitions.into_iter().zip(wire.offsets).collect(), wire.texts.into_iter().collect());
     Some(Positions { kind, name, stream, offsets, texts, is_own, has_members, queue })

@@ -14,7 +14,7 @@ use crate::Links;
 use crate::rules::gaps;
 
 /// How often a change is made anew because another one came first.
-const TRIES_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Link {
@@ -33,7 +33,7 @@ pub(crate) struct Stream {
 
 /// What a partition remembers.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Notes {
+pub(crate) struct PartitionState {
     version: u64,
     pub(crate) stored: StoredPartition,
     pub(crate) gaps: Vec<Gap>,
@@ -75,7 +75,7 @@ impl Stream {
     }
 }
 
-impl Notes {
+impl PartitionState {
     /// The broker reads the offsets of the gaps, so those are not in the value.
     fn of(partition: &LinkedPartition) -> Self {
         let stored: StoredPartition = value_of(&partition.entry);
@@ -98,11 +98,11 @@ impl Notes {
         self.stored.strays.retain(|it| gaps::covers(&self.gaps, &(Offset::new(it.start)..Offset::new(it.end))));
     }
 
-    pub(crate) fn feed(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
+    pub(crate) fn progress(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
         self.stored.feeds.iter().find(|it| (it.identity, it.partition) == (identity, partition))
     }
 
-    pub(crate) fn feed_mut(&mut self, identity: i64, partition: u32) -> &mut StoredFeed {
+    pub(crate) fn progress_mut(&mut self, identity: i64, partition: u32) -> &mut StoredFeed {
         let feeds = &mut self.stored.feeds;
         let index =
             feeds.iter().position(|it| (it.identity, it.partition) == (identity, partition)).unwrap_or_else(|| {
@@ -120,11 +120,11 @@ impl Links {
             version: entry.version,
             stored: value_of(entry),
         };
-        self.here().state(|state| state.links().links.iter().map(link).collect())
+        self.local().state(|state| state.links().links.iter().map(link).collect())
     }
 
     pub(crate) fn link(&self, name: &str) -> Result<Link, LinkError> {
-        let found = self.here().state(|state| state.links().links.get(name).cloned());
+        let found = self.local().state(|state| state.links().links.get(name).cloned());
         let entry =
             found.ok_or_else(|| LinkError::Refused(format!("there is no link `{name:.64}`: see `links add`")))?;
         Ok(Link { name: name.to_owned(), version: entry.version, stored: value_of(&entry) })
@@ -136,11 +136,11 @@ impl Links {
     }
 
     pub(crate) fn stream(&self, name: &str) -> Option<Stream> {
-        self.here().state(|state| Some(Stream::of(state, state.streams().get(name)?)))
+        self.local().state(|state| Some(Stream::of(state, state.streams().get(name)?)))
     }
 
     pub(crate) fn linked_streams(&self) -> Vec<Stream> {
-        self.here().state(|state| {
+        self.local().state(|state| {
             let streams = state.links().streams.keys().filter_map(|name| state.streams().get(name.as_str()));
             streams.map(|agreed| Stream::of(state, agreed)).collect()
         })
@@ -148,26 +148,26 @@ impl Links {
 
     /// Those of all streams here.
     pub(crate) fn identities(&self) -> BTreeSet<i64> {
-        self.here()
+        self.local()
             .state(|state| state.streams().iter().map(|agreed| Stream::of(state, agreed).stored.identity).collect())
     }
 
-    pub(crate) fn notes(&self, stream: &Stream, partition: PartitionId) -> Notes {
-        self.here().state(|state| {
+    pub(crate) fn partition_state(&self, stream: &Stream, partition: PartitionId) -> PartitionState {
+        self.local().state(|state| {
             let found = state.links().streams.get(stream.name()).and_then(|it| it.partitions.get(&partition));
-            found.map(Notes::of).unwrap_or_default()
+            found.map(PartitionState::of).unwrap_or_default()
         })
     }
 
     /// Whether a gap begins at one of these offsets, or reaches them. Each piece asks, so it decodes nothing.
     pub(crate) fn has_gap_in(&self, stream: &Stream, partition: PartitionId, offsets: &Range<Offset>) -> bool {
         let touches = |gap: &Range<Offset>| gap.start < offsets.end && offsets.start <= gap.end;
-        self.here().state(|state| state.links().gaps(stream.name(), partition).iter().any(touches))
+        self.local().state(|state| state.links().gaps(stream.name(), partition).iter().any(touches))
     }
 
     /// Stores a link. One that is all defaults is removed.
     pub(crate) async fn put_link(&self, Link { name, version, stored }: Link) -> Result<(), LinkError> {
-        self.here().commit(LinkCommand::Put { name, entry: entry_of(version, &stored) }).await
+        self.local().commit(LinkCommand::Put { name, entry: entry_of(version, &stored) }).await
     }
 
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
@@ -177,7 +177,7 @@ impl Links {
         let mut stored = stream.stored.clone();
         stored.rival.take_if(|rival| self.link_to(&rival.cluster_id).is_none());
         let entry = Some(entry_of(stream.version, &stored));
-        self.here().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
+        self.local().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
     }
 
     /// Lets the settings of a stream say whether it is a mirror, and of what.
@@ -186,7 +186,7 @@ impl Links {
             let cluster = self.link_to(&source.cluster_id).map_or_else(|| source.cluster_id.clone(), |link| link.name);
             format!("{cluster:.64}/{:.255}", source.stream)
         };
-        self.here().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref());
+        self.local().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref());
     }
 
     /// Changes the present version of a stream, unless `change` leaves it as it is.
@@ -195,7 +195,7 @@ impl Links {
         name: &str,
         change: impl Fn(&mut Stream) -> Result<(), LinkError>,
     ) -> Result<Stream, LinkError> {
-        for _ in 0..TRIES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             let before =
                 self.stream(name).ok_or_else(|| LinkError::Refused(format!("there is no stream `{name:.255}`")))?;
             let mut stream = before.clone();
@@ -212,14 +212,14 @@ impl Links {
     }
 
     /// The same for the notes of a partition.
-    pub(crate) async fn note(
+    pub(crate) async fn update_partition_state(
         &self,
         stream: &Stream,
         partition: PartitionId,
-        change: impl Fn(&mut Notes),
+        change: impl Fn(&mut PartitionState),
     ) -> Result<(), LinkError> {
-        for _ in 0..TRIES_MAX {
-            let before = self.notes(stream, partition);
+        for _ in 0..ATTEMPTS_MAX {
+            let before = self.partition_state(stream, partition);
             let mut notes = before.clone();
             change(&mut notes);
             if notes == before {
@@ -227,7 +227,7 @@ impl Links {
             }
 
             let command = ChangeLinked { partitions: vec![(partition, notes.into_entry())], ..stream.change() };
-            match self.here().commit(LinkCommand::Change(command)).await {
+            match self.local().commit(LinkCommand::Change(command)).await {
                 Err(LinkError::Stale) => {}
                 stored => return stored,
             }

@@ -10,7 +10,7 @@ use liftbridge_proto::v1::{PartitionSpan, ReturnStraysRequest};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, PartitionId};
 
 use crate::Links;
-use crate::steward::refused;
+use crate::controller::refused;
 use crate::stored::Stream;
 
 /// Returned strays are unpacked and published in parts of about this much memory.
@@ -20,14 +20,14 @@ const PART_BYTES_TARGET: usize = 256 * 1024;
 const PUBLISH_BYTES: usize = 256;
 
 /// The next part of the strays that a caller has sent.
-struct Unpacked {
+struct UnpackedStrays {
     records: Vec<Record>,
     /// The batches after them.
     rest: Bytes,
     _memory: Claim,
 }
 
-impl Unpacked {
+impl UnpackedStrays {
     fn first_of(mut rest: Bytes, mut memory: Claim) -> Result<Self, LinkError> {
         let mut records = Vec::new();
         let mut unpacked_bytes = 0;
@@ -56,12 +56,12 @@ struct Strays {
 
 impl Links {
     pub(crate) fn stray_ranges(&self, stream: &Stream) -> Vec<PartitionSpan> {
-        stream.agreed.numbered_partitions().flat_map(|(id, _)| self.notes(stream, id).stored.strays).collect()
+        stream.agreed.numbered_partitions().flat_map(|(id, _)| self.partition_state(stream, id).stored.strays).collect()
     }
 
     /// A stream that has a new source knows its strays only after it has reached that.
-    pub(crate) fn check_compared(&self, stream: &Stream) -> Result<(), LinkError> {
-        let knows = |(id, _)| self.notes(stream, id).stored.compared_after == stream.stored.source_changes;
+    pub(crate) fn check_strays_known(&self, stream: &Stream) -> Result<(), LinkError> {
+        let knows = |(id, _)| self.partition_state(stream, id).stored.compared_after == stream.stored.source_changes;
         if stream.stored.mirrored.is_none() || stream.agreed.numbered_partitions().all(knows) {
             return Ok(());
         }
@@ -72,10 +72,10 @@ impl Links {
     pub(crate) async fn strays(&self, stream: &Stream, publishes: bool) -> Result<Vec<String>, LinkError> {
         let (name, ranges, mut lines) = (stream.name(), self.stray_ranges(stream), Vec::new());
         if publishes || ranges.is_empty() {
-            self.check_compared(stream)?;
+            self.check_strays_known(stream)?;
         }
         let partitions = ranges.iter().filter_map(|it| Some((stream.agreed.id, PartitionId::new(it.partition)?)));
-        let logs = self.here().committed(partitions.collect()).await;
+        let logs = self.local().committed(partitions.collect()).await;
         for PartitionSpan { partition, start, end } in ranges {
             let log = logs.iter().find(|((_, id), _)| id.get() == partition).map(|(_, log)| log.start.get());
             let kept = log.ok_or_else(|| LinkError::unavailable("the strays cannot be read now"))?.clamp(start, end);
@@ -98,9 +98,9 @@ impl Links {
     /// Copies the strays to `NAME.strays`.
     pub(crate) async fn save_strays(&self, stream: &Stream) -> Result<(), LinkError> {
         let save = |Strays { partition, records, .. }| async move {
-            let name = self.make_side_stream(stream, "strays").await?;
+            let name = self.ensure_side_stream(stream, "strays").await?;
             let messages = self.as_messages(&id_prefix(stream, partition), records);
-            self.here().publish(&name, PartitionId::default(), messages).await
+            self.local().publish(&name, PartitionId::default(), messages).await
         };
         self.move_strays(stream, save).await
     }
@@ -115,7 +115,7 @@ impl Links {
             let strays = self.read_strays(stream, range).await?;
             let (partition, next) = (strays.partition, strays.next);
             keep(strays).await?;
-            let noted = self.note(stream, partition, |notes| {
+            let noted = self.update_partition_state(stream, partition, |notes| {
                 notes
                     .stored
                     .strays
@@ -139,7 +139,7 @@ impl Links {
             isolation: Isolation::ReadCommitted,
             goal: FetchGoal::Records,
         };
-        let mut found = self.here().fetch(fetch).await.map_err(LinkError::unavailable)?;
+        let mut found = self.local().fetch(fetch).await.map_err(LinkError::unavailable)?;
         if found.next.get() <= range.start {
             return Err(LinkError::unavailable("the strays cannot be read now"));
         }
@@ -175,11 +175,12 @@ impl Links {
         let partition = partition.ok_or_else(|| refused("the stream takes no strays"))?;
         while !rest.is_empty() {
             let memory = caller.claim();
-            let part = self.broker.compute().run(Some(caller.owner()), || Unpacked::first_of(rest, memory)).await?;
+            let part =
+                self.broker.compute().run(Some(caller.owner()), || UnpackedStrays::first_of(rest, memory)).await?;
             let bytes: usize = part.records.iter().map(record_bytes).sum();
             caller.wait_for_turn(Limit::Produce, bytes as u64, None).await.map_err(LinkError::unavailable)?;
             let messages = self.as_messages(&id_prefix, part.records);
-            self.here()
+            self.local()
                 .publish_for(&stream, partition, messages, |request| caller.admit(request).map_err(refused))
                 .await?;
             rest = part.rest;
@@ -189,7 +190,7 @@ impl Links {
 
     /// A stray without a message id gets its old place and time as one.
     fn as_messages(&self, id_prefix: &str, records: Vec<Record>) -> Vec<Message> {
-        let now = self.here().now();
+        let now = self.local().now();
         let message = |record: Record| {
             let time = record.time.as_nanos();
             let Record { offset, key, value, mut headers, .. } = record.to_store_anew(now)?;

@@ -1,11 +1,11 @@
 //! Links between real clusters, through the command line. A proxy on loopback cuts and slows them.
 
 mod clusters;
+mod competing_sources;
 mod failover;
 mod merges;
 mod mirrors;
 mod proxy;
-mod rivals;
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ impl Site {
         let Self { server, proxy, options, directory, .. } = self;
         server.kill().await;
         let server = Server::start_with(&directory.path().join("data"), &options).await;
-        proxy.lead_to(server.grpc);
+        proxy.set_target(server.grpc);
         Self { client: client_of([server.grpc]).await, server, proxy, options, directory }
     }
 

@@ -20,7 +20,7 @@ use crate::queues::rights_for_copies;
 use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
-const STORED_TOGETHER: usize = 256;
+const STORE_BATCH_MAX: usize = 256;
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Who keeps a position.
@@ -52,12 +52,12 @@ pub struct Positions {
     /// Whether clients are at work.
     pub has_members: bool,
     /// Only for a queue.
-    pub queue: QueueFacts,
+    pub queue: QueueDefinition,
 }
 
 /// What a link has to know of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QueueFacts {
+pub struct QueueDefinition {
     /// What was set.
     pub settings: BTreeMap<String, String>,
     /// See [`Queue::is_share_group`].
@@ -96,7 +96,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When some have no server now.
-    pub fn coordinators_of_positions(self) -> Result<BTreeSet<BrokerId>, LinkError> {
+    pub fn position_coordinators(self) -> Result<BTreeSet<BrokerId>, LinkError> {
         let tables = [CURSORS.name, KAFKA_GROUPS].into_iter().filter(|name| self.broker.is_servers_stream(name));
         let tables = Vec::from_iter(tables.filter_map(|name| self.broker.agreed(name)));
         let leaders = tables.iter().flat_map(|table| &table.partitions).map(|partition| partition.leader.clone());
@@ -109,7 +109,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When it cannot read them all now.
-    pub async fn kept_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
+    pub async fn local_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
         let local = &self.node.replicas.streams;
         let id_of = |name: &str| local.get(name).filter(|_| streams.contains(name)).map(|stream| stream.id);
         let (mut all, cursors) = (Vec::new(), self.broker.agreed(CURSORS.name));
@@ -168,7 +168,7 @@ impl LinkCalls<'_> {
                     texts: BTreeMap::new(),
                     is_own: own.iter().any(|it| it.progress.head.totals.delivered > 0),
                     has_members: !workers.is_empty(),
-                    queue: QueueFacts {
+                    queue: QueueDefinition {
                         settings: queue.texts().clone(),
                         is_share_group: queue.is_share_group,
                         has_kafka_defaults: queue.has_kafka_defaults(),
@@ -223,10 +223,12 @@ impl LinkCalls<'_> {
                             .map_err(LinkError::unavailable)
                     }
                 };
-                stream::iter(offsets.clone()).map(set).buffer_unordered(STORED_TOGETHER).try_collect().await
+                stream::iter(offsets.clone()).map(set).buffer_unordered(STORE_BATCH_MAX).try_collect().await
             }
-            PositionKind::Kafka => self.store_for_kafka(stream, positions, copy).await.map_err(LinkError::unavailable),
-            PositionKind::Queue => self.store_for_queue(link, stream, name, offsets, queue.clone()).await,
+            PositionKind::Kafka => {
+                self.store_kafka_positions(stream, positions, copy).await.map_err(LinkError::unavailable)
+            }
+            PositionKind::Queue => self.store_queue_positions(link, stream, name, offsets, queue.clone()).await,
         }
     }
 
@@ -234,14 +236,14 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// See [`Self::store_positions`].
-    pub async fn store_for_kafka(
+    pub async fn store_kafka_positions(
         self,
         stream: &Stream,
         Positions { name: group, offsets, texts, .. }: &Positions,
         copy: PositionCopy,
     ) -> Result<(), crate::KafkaGroupsError> {
         let groups_partition = partition_of_kafka_group(group, &*self.broker.kafka().make_groups_stream().await?);
-        for some in Vec::from_iter(offsets).chunks(STORED_TOGETHER) {
+        for some in Vec::from_iter(offsets).chunks(STORE_BATCH_MAX) {
             let changes = Vec::from_iter(some.iter().map(|&(partition, offset)| KafkaOffsetChange {
                 group: group.to_owned(),
                 stream: stream.name.to_string(),
@@ -257,13 +259,13 @@ impl LinkCalls<'_> {
         Ok(())
     }
 
-    async fn store_for_queue(
+    async fn store_queue_positions(
         self,
         link: &str,
         stream: &Stream,
         name: &str,
         offsets: &BTreeMap<u32, i64>,
-        facts: QueueFacts,
+        facts: QueueDefinition,
     ) -> Result<(), LinkError> {
         let (queues, id) = (self.broker.queues(), GroupId::new(name).map_err(LinkError::unavailable)?);
         queues.make_store().await.map_err(LinkError::unavailable)?;

@@ -13,14 +13,14 @@ const KEY_BYTES: usize = 128;
 
 /// What a merge does with two records of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Conflicts {
+pub(crate) enum ConflictPolicy {
     All,
     Latest,
     Report,
 }
 
-impl Conflicts {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+impl ConflictPolicy {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::All, Self::Latest, Self::Report].into_iter().find(|rule| rule.name() == name)
     }
 
@@ -71,7 +71,7 @@ impl Version {
 
 /// A record of this cluster's log.
 #[derive(Clone, Debug)]
-pub(crate) struct Rival {
+pub(crate) struct LocalWrite {
     pub(crate) version: Version,
     pub(crate) offset: Offset,
     /// Its origin as text, for a report. Empty if it was published here.
@@ -81,31 +81,31 @@ pub(crate) struct Rival {
 /// The winner of each key among some records.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
-    rivals: HashMap<Box<[u8]>, Rival>,
+    local_writes: HashMap<Box<[u8]>, LocalWrite>,
     bytes: usize,
 }
 
 impl KeyIndex {
-    pub(crate) fn add(&mut self, key: &[u8], rival: Rival) {
-        if let Some(known) = self.rivals.get_mut(key) {
-            if known.version < rival.version {
-                *known = rival;
+    pub(crate) fn add(&mut self, key: &[u8], write: LocalWrite) {
+        if let Some(known) = self.local_writes.get_mut(key) {
+            if known.version < write.version {
+                *known = write;
             }
         } else {
             self.bytes += KEY_BYTES + key.len();
-            self.rivals.insert(key.into(), rival);
+            self.local_writes.insert(key.into(), write);
         }
     }
 
     /// The record against which one with this key and version loses.
-    pub(crate) fn winner_over(&self, key: &[u8], version: Version) -> Option<&Rival> {
-        self.rivals.get(key).filter(|rival| rival.version > version)
+    pub(crate) fn winner_over(&self, key: &[u8], version: Version) -> Option<&LocalWrite> {
+        self.local_writes.get(key).filter(|write| write.version > version)
     }
 
     /// Forgets the records that cannot beat one of this time.
     pub(crate) fn forget_before(&mut self, time: Timestamp) {
-        self.rivals.retain(|_, rival| rival.version.time >= time);
-        self.bytes = self.rivals.keys().map(|key| KEY_BYTES + key.len()).sum();
+        self.local_writes.retain(|_, write| write.version.time >= time);
+        self.bytes = self.local_writes.keys().map(|key| KEY_BYTES + key.len()).sum();
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -139,7 +139,7 @@ mod tests {
                 for (key, time, cluster) in records {
                     let version = Version::new(Timestamp::from_nanos(time), producer_of(cluster, 0, 0));
                     if index.winner_over(&[key], version).is_none() {
-                        index.add(&[key], Rival { version, offset: Offset::ZERO, origin: Bytes::new() });
+                        index.add(&[key], LocalWrite { version, offset: Offset::ZERO, origin: Bytes::new() });
                         last.insert(key, version);
                     }
                 }

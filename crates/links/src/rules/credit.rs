@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(crate) const WINDOW_BYTES_MIN: u64 = 64 * 1024;
 pub(crate) const WINDOW_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The window is what has arrived within this time: a long round trip, and two seconds.
-const MEMORY: Duration = Duration::from_millis(2500);
+const SAMPLE_PERIOD: Duration = Duration::from_millis(2500);
 const BUCKET: Duration = Duration::from_millis(100);
 
 /// The receiver's account of one call. All counts are sums from its start.
@@ -30,7 +30,7 @@ struct Arrival {
 
 /// This call's part of the server's limits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Share {
+pub(crate) struct CallLimits {
     pub(crate) window_bytes: u64,
     /// 0 = no limit.
     pub(crate) bytes_per_second: u64,
@@ -57,19 +57,19 @@ impl Credit {
     }
 
     /// The new credit, if it is worth a request.
-    pub(crate) fn grant(&mut self, now: Duration, share: Share) -> Option<u64> {
-        while self.recent.pop_front_if(|first| first.at + MEMORY < now).is_some() {}
+    pub(crate) fn grant(&mut self, now: Duration, call_limits: CallLimits) -> Option<u64> {
+        while self.recent.pop_front_if(|first| first.at + SAMPLE_PERIOD < now).is_some() {}
         let recent: u64 = self.recent.iter().map(|arrival| arrival.bytes).sum();
-        let window = recent.min(share.window_bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        let window = recent.min(call_limits.window_bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
         let mut more = (self.received + window).saturating_sub(self.held).saturating_sub(self.granted);
         if more < window / 8 && self.granted.saturating_sub(self.received) > window / 8 {
             return None;
         }
-        if share.bytes_per_second > 0 {
+        if call_limits.bytes_per_second > 0 {
             self.paid_until = self.paid_until.max(now.saturating_sub(Duration::from_secs(1)));
             let micros = u64::try_from(now.saturating_sub(self.paid_until).as_micros()).unwrap_or_default();
-            more = more.min(micros.saturating_mul(share.bytes_per_second) / 1_000_000);
-            self.paid_until += Duration::from_micros((more * 1_000_000).div_ceil(share.bytes_per_second));
+            more = more.min(micros.saturating_mul(call_limits.bytes_per_second) / 1_000_000);
+            self.paid_until += Duration::from_micros((more * 1_000_000).div_ceil(call_limits.bytes_per_second));
         }
         self.granted += more;
         (more > 0).then_some(self.granted)
@@ -80,14 +80,14 @@ impl Credit {
 mod tests {
     use super::*;
 
-    const WIDE: Share = Share { window_bytes: u64::MAX, bytes_per_second: 0 };
+    const WIDE: CallLimits = CallLimits { window_bytes: u64::MAX, bytes_per_second: 0 };
 
     /// Ten seconds in round trips of 200 ms, on a link that carries `bytes` in each.
-    fn run(bytes: u64, share: Share) -> Credit {
+    fn run(bytes: u64, call_limits: CallLimits) -> Credit {
         let mut credit = Credit::default();
         for now in (0..50).map(|trip| Duration::from_millis(200 * trip)) {
             assert!(credit.on_received((credit.granted - credit.received).min(bytes), now));
-            credit.grant(now, share);
+            credit.grant(now, call_limits);
         }
         credit
     }
@@ -101,8 +101,10 @@ mod tests {
 
     #[test]
     fn a_rate_and_a_share_of_memory_hold() {
-        assert!((900_000..=1_000_000).contains(&run(u64::MAX, Share { bytes_per_second: 100_000, ..WIDE }).received));
-        let narrow = run(u64::MAX, Share { window_bytes: 1 << 20, ..WIDE });
+        assert!(
+            (900_000..=1_000_000).contains(&run(u64::MAX, CallLimits { bytes_per_second: 100_000, ..WIDE }).received)
+        );
+        let narrow = run(u64::MAX, CallLimits { window_bytes: 1 << 20, ..WIDE });
         assert_eq!(narrow.granted - narrow.received, 1 << 20);
     }
 

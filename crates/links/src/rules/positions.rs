@@ -29,7 +29,7 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
 
 /// The terms on which a group here gets the source's positions. `None` if it keeps its own, because the source's could
 /// make it skip messages. In a former source, a group follows once it has committed in the new one.
-pub(crate) fn terms(theirs: &Positions, own: Option<&Positions>, may_have_moved: bool) -> Option<PositionCopy> {
+pub(crate) fn copy_mode(theirs: &Positions, own: Option<&Positions>, may_have_moved: bool) -> Option<PositionCopy> {
     let replaces_own = may_have_moved && theirs.is_own;
     (replaces_own || own.is_none_or(|own| !own.is_own)).then_some(PositionCopy { replaces_own })
 }
@@ -65,7 +65,7 @@ mod tests {
     fn a_group_that_works_in_the_mirror_is_left_alone() {
         let copy = at(PositionKind::Kafka, "a", 5);
         let own = Positions { is_own: true, ..copy.clone() };
-        let replaces = |theirs, here, was_source| terms(theirs, here, was_source).map(|it| it.replaces_own);
+        let replaces = |theirs, here, was_source| copy_mode(theirs, here, was_source).map(|it| it.replaces_own);
         assert_eq!(
             [None, Some(&copy), Some(&own)].map(|here| replaces(&own, here, false)),
             [Some(false), Some(false), None]

@@ -8,7 +8,7 @@ const LOCAL_CONFIGS: [&str; 4] =
     [TopicConfigs::MIRROR, TopicConfigs::INFLOW, TopicConfigs::LOCAL_RETENTION_BYTES, "remote.log.copy.disable"];
 
 /// What a source tells. `encryption` is among it, but does not follow.
-pub(crate) fn told(applied: &StreamSettings) -> SettingOverrides {
+pub(crate) fn exported(applied: &StreamSettings) -> SettingOverrides {
     let configs = applied.topic_configs.iter().filter(|(name, _)| !LOCAL_CONFIGS.contains(name));
     SettingOverrides {
         retention_max_bytes: Some(applied.retention_max_bytes.unwrap_or_default()),
@@ -28,7 +28,7 @@ pub(crate) fn told(applied: &StreamSettings) -> SettingOverrides {
 }
 
 /// The change that makes `own` follow. `old_name` is the name in the source, if that is another one.
-pub(crate) fn followed(
+pub(crate) fn changes_to_follow(
     theirs: &SettingOverrides,
     own: &SettingOverrides,
     options: &LinkPattern,
@@ -36,7 +36,7 @@ pub(crate) fn followed(
 ) -> SettingOverrides {
     let kept = Vec::from_iter(options.own_settings.iter().filter_map(|name| name.parse().ok()));
     // The source's word is not trusted with the settings of this cluster.
-    let mut changes = told(&StreamSettings::default().with_overrides(theirs)).without(&kept);
+    let mut changes = exported(&StreamSettings::default().with_overrides(theirs)).without(&kept);
     changes.encryption = None;
     old_name.inspect(|name| SchemaSettings::keep_subjects(&mut changes.topic_configs, name));
     for (name, _) in own.topic_configs.iter().filter(|(name, _)| !LOCAL_CONFIGS.contains(name)) {
@@ -62,7 +62,7 @@ mod tests {
         own.topic_configs.set(TopicConfigs::INFLOW, "link");
         own.topic_configs.set(TopicConfigs::COMPACTION_LAG_MIN, "5");
         let options = LinkPattern { own_settings: vec!["retention-max-bytes".to_owned()], ..LinkPattern::default() };
-        let new = own.changed_by(&followed(&told(&source), &own, &options, None));
+        let new = own.changed_by(&changes_to_follow(&exported(&source), &own, &options, None));
         assert_eq!(
             (new.retention_max_age, new.retention_max_bytes, new.min_isr),
             (Some(Duration::ZERO), Some(9), None)

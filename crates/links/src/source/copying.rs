@@ -22,13 +22,13 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
 use crate::Links;
-use crate::own_log::{ARCHIVE_TIMEOUT, READ_BYTES_MAX, mark_at, new_reader};
-use crate::remote::another_cluster;
+use crate::local_log::{ARCHIVE_TIMEOUT, READ_BYTES_MAX, mark_at, new_reader_id};
+use crate::remote::wrong_cluster;
 use crate::rules::{gaps, marks};
+use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::Stream;
-use crate::trouble::{PAUSED_IN_SOURCE, State, Trouble, waiting};
 
-const SIGN_INTERVAL: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
 const PART_BYTES_MAX: usize = 64 * 1024;
 const SLOTS_MAX: usize = 100_000;
@@ -40,25 +40,25 @@ const TASK_BYTES: usize = 4096;
 
 const ZSTD_LEVEL: i32 = 1;
 
-type Answers = mpsc::Sender<Result<CopyPiece, Status>>;
+type PieceSender = mpsc::Sender<Result<CopyPiece, Status>>;
 
 /// What the partitions of one call share.
 struct Sender {
     links: Arc<Links>,
     caller: Caller,
-    answers: Answers,
+    answers: PieceSender,
     compresses: bool,
     credit: watch::Sender<u64>,
-    turn: Mutex<Turn>,
+    send_state: Mutex<SendState>,
 }
 
-struct Turn {
+struct SendState {
     sent_bytes: u64,
     meter: Meter,
 }
 
 /// A partition that the caller may read, and has the memory for.
-struct Admitted {
+struct AdmittedPartition {
     want: CopyWant,
     allowed: Authorized<()>,
     _memory: Claim,
@@ -85,15 +85,16 @@ impl Links {
         self: Arc<Self>,
         caller: Caller,
         mut requests: impl futures_util::Stream<Item = Result<CopyRequest, Status>> + Unpin,
-        answers: Answers,
+        answers: PieceSender,
     ) -> Result<(), Status> {
         let Some(CopyRequest { cluster_id, compresses, .. }) = requests.try_next().await? else { return Ok(()) };
         if cluster_id != self.broker.cluster_id() {
-            return Err(Status::failed_precondition(another_cluster(&self.broker.cluster_id()).detail));
+            return Err(Status::failed_precondition(wrong_cluster(&self.broker.cluster_id()).detail));
         }
-        let turn = Mutex::new(Turn { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
-        let sender = Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), turn });
-        let (mut tasks, mut slots, mut signs) = (JoinSet::new(), HashMap::new(), interval(SIGN_INTERVAL));
+        let send_state = Mutex::new(SendState { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
+        let sender =
+            Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), send_state });
+        let (mut tasks, mut slots, mut signs) = (JoinSet::new(), HashMap::new(), interval(HEARTBEAT_INTERVAL));
         signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -118,7 +119,7 @@ impl Links {
                                 slots.insert(slot, tasks.spawn(serving));
                                 tokio::task::consume_budget().await;
                             }
-                            Err(trouble) => sender.send_stop(slot, trouble.into()).await,
+                            Err(status) => sender.send_stop(slot, status.into()).await,
                         }
                     }
                     stops.iter().filter_map(|slot| slots.remove(slot)).for_each(|task| task.abort());
@@ -134,8 +135,8 @@ impl Links {
     }
 }
 
-impl From<Trouble> for CopyStop {
-    fn from(Trouble { state, detail, .. }: Trouble) -> Self {
+impl From<CopyStatus> for CopyStop {
+    fn from(CopyStatus { state, detail, .. }: CopyStatus) -> Self {
         Self { state: state.name().to_owned(), detail, ..Self::default() }
     }
 }
@@ -144,11 +145,11 @@ fn unreadable(failure: impl Display) -> CopyStop {
     waiting(format_args!("the source cannot read the partition: {failure}")).into()
 }
 
-fn refused(refusal: impl Display) -> Trouble {
+fn refused(refusal: impl Display) -> CopyStatus {
     State::Refused.because(format_args!("the source refuses: {refusal}"))
 }
 
-fn no_room(memory: &Claim) -> Trouble {
+fn out_of_memory(memory: &Claim) -> CopyStatus {
     waiting(format_args!("the source says: {}", memory.refuse()))
 }
 
@@ -158,18 +159,18 @@ fn memory_bytes(want: &CopyWant) -> usize {
 
 impl Sender {
     /// The right comes first, so a caller without it gets no task.
-    fn admit(&self, want: CopyWant) -> Result<Admitted, Trouble> {
+    fn admit(&self, want: CopyWant) -> Result<AdmittedPartition, CopyStatus> {
         let allowed = self.caller.ask(Need::on(Action::Subscribe, &want.stream)).map_err(refused)?;
         let mut memory = self.caller.claim();
         if !memory.try_resize(TASK_BYTES + memory_bytes(&want)) {
-            return Err(no_room(&memory));
+            return Err(out_of_memory(&memory));
         }
-        Ok(Admitted { want, allowed, _memory: memory })
+        Ok(AdmittedPartition { want, allowed, _memory: memory })
     }
 
     /// Returns the slot when it has ended.
-    async fn serve(self: Arc<Self>, admitted: Admitted) -> u64 {
-        let Admitted { want, allowed, .. } = &admitted;
+    async fn serve(self: Arc<Self>, admitted: AdmittedPartition) -> u64 {
+        let AdmittedPartition { want, allowed, .. } = &admitted;
         let revoked = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
         let stop = tokio::select! {
             biased;
@@ -196,7 +197,7 @@ impl Sender {
         };
         // It tells the caller that the logs agree.
         self.send_plain(self.piece(want, &stream, &led, next..next)).await?;
-        let reader = new_reader();
+        let reader = new_reader_id();
         loop {
             let changed = pin!(led.changed());
             match led.has_more(next).await {
@@ -213,9 +214,9 @@ impl Sender {
 
     #[expect(clippy::result_large_err, reason = "it runs once for each partition of a call")]
     fn find(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<(Stream, LedPartition), CopyStop> {
-        self.links.check_ready().map_err(Trouble::from)?;
+        self.links.check_ready().map_err(CopyStatus::from)?;
         let gone = || State::SourceGone.because("the source has no such stream or partition");
-        let stream = self.links.stream(&want.stream).filter(|it| self.links.may_travel(it.name())).ok_or_else(gone)?;
+        let stream = self.links.stream(&want.stream).filter(|it| self.links.is_linkable(it.name())).ok_or_else(gone)?;
         if stream.stored.identity != want.identity {
             return Err(State::Recreated.because("the source has another stream of this name").into());
         }
@@ -232,7 +233,7 @@ impl Sender {
             Ok(_) | Err(NotLed::NotFound | NotLed::NotLeader) => {
                 let mut stop = CopyStop::from(waiting("the partition has no leader in the source"));
                 if let Some(id) = agreed.leader.as_ref().filter(|id| *id != self.links.broker.id())
-                    && let Some(leader) = self.links.here().state(|state| state.brokers().get(id).cloned())
+                    && let Some(leader) = self.links.local().state(|state| state.brokers().get(id).cloned())
                 {
                     stop.leader = id.to_string();
                     stop.leader_address = HostPort { host: leader.host, port: leader.port }.to_string();
@@ -245,8 +246,8 @@ impl Sender {
     /// Holds the caller's log against this one. Returns where the copy goes on.
     async fn compare(&self, want: &CopyWant, stream: &Stream, led: &LedPartition) -> Result<Offset, CopyStop> {
         let (next, status) = (Offset::new(want.next), led.status());
-        let (partition, applied) = (led.id().1, self.links.here().applied(&stream.agreed.overrides));
-        let gaps = self.links.notes(stream, partition).gaps;
+        let (partition, applied) = (led.id().1, self.links.local().effective_settings(&stream.agreed.overrides));
+        let gaps = self.links.partition_state(stream, partition).gaps;
         let parted = |detail: String| CopyStop { gaps: gaps.clone(), ..State::Parted.because(detail).into() };
         let differs =
             || parted(format!("the source has other messages in partition {partition}, before offset {next}"));
@@ -279,13 +280,13 @@ impl Sender {
         offsets: std::ops::Range<Offset>,
     ) -> CopyPiece {
         // In this order: once the partition refuses publishers, only markers can move its end.
-        let refuses = stream.stored.mirrored.is_some() && self.links.here().version() >= stream.version;
+        let refuses = stream.stored.mirrored.is_some() && self.links.local().version() >= stream.version;
         let (status, end) = (led.status(), led.readable_end());
         let is_final = refuses && stream.stored.handover.is_none() && end == status.log_end && led.is_still_led();
         // The gaps come before their offsets do. So a mirror has always noted those that it has copied.
         let mut gaps = Vec::new();
         if !want.is_merge && (offsets.is_empty() || self.links.has_gap_in(stream, led.id().1, &offsets)) {
-            gaps = gaps::before(&self.links.notes(stream, led.id().1).gaps, offsets.end);
+            gaps = gaps::before(&self.links.partition_state(stream, led.id().1).gaps, offsets.end);
         }
         let (start, next, final_in) =
             (offsets.start.get(), offsets.end.get(), is_final.then_some(stream.stored.generation));
@@ -305,13 +306,13 @@ impl Sender {
         start: Offset,
         reader: u64,
     ) -> Result<Offset, CopyStop> {
-        let mut turn = self.turn.lock().await;
-        let bytes_max = self.room(&turn).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
+        let mut send_state = self.send_state.lock().await;
+        let bytes_max = self.wait_for_credit(&send_state).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
         let mut memory = self.caller.claim_for_deliveries();
-        timeout(MEMORY_TIMEOUT, memory.resize(bytes_max)).await.map_err(|_| no_room(&memory))?;
+        timeout(MEMORY_TIMEOUT, memory.resize(bytes_max)).await.map_err(|_| out_of_memory(&memory))?;
         let read = match led.read_for_copy(start, bytes_max, reader).await {
             Ok(read) if read.is_on_its_way => {
-                drop(turn);
+                drop(send_state);
                 drop(memory);
                 let _ = timeout(ARCHIVE_TIMEOUT, led.wait_for_block(start, reader)).await;
                 return led.archive_outage().map(unreadable).map_or(Ok(start), Err);
@@ -323,12 +324,14 @@ impl Sender {
             }
             Err(failure) => return Err(unreadable(failure)),
         };
-        let Outgoing { bytes, end, message_count, is_packed } =
-            Outgoing::of(&read.batches, start, want.is_merge).map_err(unreadable)?;
+        let OutgoingBatches { bytes, end, message_count, is_compressed } =
+            OutgoingBatches::of(&read.batches, start, want.is_merge).map_err(unreadable)?;
         drop(read);
         led.count_delivered(message_count, bytes.len() as u64);
-        let (mut piece, delay) = (self.piece(want, stream, led, start..end), turn.meter.spend(bytes.len() as u64));
-        let packed = (self.compresses && !is_packed).then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()).flatten();
+        let (mut piece, delay) =
+            (self.piece(want, stream, led, start..end), send_state.meter.spend(bytes.len() as u64));
+        let packed =
+            (self.compresses && !is_compressed).then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()).flatten();
         let packed = packed.filter(|packed| packed.len() < bytes.len());
         piece.plain_bytes = packed.as_ref().map_or(0, |_| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
         let bytes = packed.unwrap_or(bytes);
@@ -336,11 +339,11 @@ impl Sender {
         memory.force(bytes.capacity());
         let mut rest = Bytes::from_owner(CountedBytes { bytes, _memory: memory });
         loop {
-            let room = self.room(&turn).await;
+            let room = self.wait_for_credit(&send_state).await;
             // A task that is stopped here has neither sent nor counted its part.
             let place = self.answers.reserve().await.map_err(|_| waiting("the caller has left"))?;
             let batches = rest.split_to(rest.len().min(room).min(PART_BYTES_MAX));
-            turn.sent_bytes += batches.len() as u64;
+            send_state.sent_bytes += batches.len() as u64;
             place.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
             if rest.is_empty() {
                 drop(rest);
@@ -351,26 +354,27 @@ impl Sender {
     }
 
     /// Waits for credit.
-    async fn room(&self, turn: &Turn) -> usize {
-        let credit = self.credit.subscribe().wait_for(|credit| *credit > turn.sent_bytes).await.map_or(0, |it| *it);
-        usize::try_from(credit.saturating_sub(turn.sent_bytes)).unwrap_or(usize::MAX)
+    async fn wait_for_credit(&self, send_state: &SendState) -> usize {
+        let credit =
+            self.credit.subscribe().wait_for(|credit| *credit > send_state.sent_bytes).await.map_or(0, |it| *it);
+        usize::try_from(credit.saturating_sub(send_state.sent_bytes)).unwrap_or(usize::MAX)
     }
 }
 
 /// The batches of one read as they travel: without transactions.
-struct Outgoing {
+struct OutgoingBatches {
     /// Empty if the offsets up to `end` are lost.
     bytes: Vec<u8>,
     end: Offset,
     message_count: u64,
     /// Whether all batches are compressed.
-    is_packed: bool,
+    is_compressed: bool,
 }
 
-impl Outgoing {
+impl OutgoingBatches {
     fn of(batches: &[Batch], start: Offset, is_merge: bool) -> Result<Self, BatchError> {
         let room = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let mut all = Self { bytes: Vec::with_capacity(room), end: start, message_count: 0, is_packed: true };
+        let mut all = Self { bytes: Vec::with_capacity(room), end: start, message_count: 0, is_compressed: true };
         for (index, batch) in batches.iter().enumerate() {
             if batch.role() == BatchRole::Lost {
                 all.end = if index == 0 { batch.header().end_offset() } else { all.end };
@@ -380,7 +384,7 @@ impl Outgoing {
             let batch = if is_merge && batch.is_merged() { batch.emptied() } else { batch.clone() };
             let Some(batch) = batch.part(&(start..Offset::MAX))?.map(Batch::into_plain).transpose()? else { continue };
             all.bytes.extend_from_slice(batch.bytes());
-            all.is_packed &= batch.codec() != Codec::None;
+            all.is_compressed &= batch.codec() != Codec::None;
             all.message_count += u64::from(batch.header().record_count);
             all.end = batch.header().end_offset();
         }

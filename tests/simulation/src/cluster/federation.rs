@@ -1,8 +1,8 @@
 //! Two or three clusters with links between all of them. They mirror or merge one stream, while the network between
 //! them is late, slow and cut, servers crash, and an operator moves the writer. `docs/simulation.md` has the rules.
 
-mod accidents;
 mod clients;
+mod faults;
 mod healing;
 mod history;
 mod merge_rules;
@@ -27,7 +27,7 @@ use self::clients::{Published, Reports};
 use self::history::Ledger;
 use self::plan::{Kind, Plan};
 use self::site::Site;
-use self::wide_area::{Load, WideArea, address};
+use self::wide_area::{Payload, WideArea, address};
 use super::process::Client;
 use super::replica::Replica;
 use super::run::Simulated;
@@ -38,7 +38,7 @@ use crate::trace::Trace;
 const STREAM: &str = "orders";
 const CONFLICTS: &str = "orders.conflicts";
 /// How long a step may take that nothing disturbs.
-const FOUNDING_MAX: Duration = Duration::from_mins(1);
+const SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The world of one seed.
 pub(super) struct Federation {
@@ -74,10 +74,10 @@ impl Simulated for Federation {
     fn found(&mut self) -> Result<(), String> {
         self.trace.tell(format!("{:?}", self.plan));
         self.start_all();
-        self.until("the clusters start", |world| world.sites.iter().all(Site::is_whole))?;
+        self.until("the clusters start", |world| world.sites.iter().all(Site::is_fully_up))?;
         for (site, other) in self.pairs() {
             let servers = self.sites[other].servers.keys().map(|server| address(other, *server)).collect();
-            self.insist(site, &name_of(other), &Change::Add(LinkAddress { servers, ..LinkAddress::default() }))?;
+            self.retry_command(site, &name_of(other), &Change::Add(LinkAddress { servers, ..LinkAddress::default() }))?;
         }
         self.create_stream(0);
         self.until("the stream is created", |world| world.sites[0].stream().is_some())?;
@@ -86,10 +86,10 @@ impl Simulated for Federation {
         match self.plan.kind {
             Kind::Mirror(_) => (1..self.plan.sites).try_for_each(|site| {
                 let source = name_of(self.dice.index(site));
-                self.insist(site, &source, &Change::Mirror(pattern.clone()))
+                self.retry_command(site, &source, &Change::Mirror(pattern.clone()))
             })?,
             Kind::Merge(rule) => self.pairs().into_iter().rev().try_for_each(|(site, other)| {
-                self.insist(
+                self.retry_command(
                     site,
                     &name_of(other),
                     &Change::Merge(LinkPattern { conflicts: rule.to_owned(), ..pattern.clone() }),
@@ -103,7 +103,7 @@ impl Simulated for Federation {
     fn step(&mut self, step: u64) -> Result<(), String> {
         let pause = Duration::from_millis(1 + self.dice.below(60));
         self.pass(pause)?;
-        let told = self.happen()?;
+        let told = self.random_event()?;
         self.trace.tell(format!("{step} {:?} {told}", self.now));
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Federation {
     }
 
     fn until(&mut self, goal: &str, is_reached: impl Fn(&mut Self) -> bool) -> Result<(), String> {
-        let end = self.now + FOUNDING_MAX;
+        let end = self.now + SETUP_TIMEOUT;
         while !is_reached(self) {
             self.pass(Duration::from_millis(100))?;
             if self.now > end {
@@ -171,16 +171,16 @@ impl Federation {
     fn beat(&mut self, pause: Duration) -> Result<(), String> {
         self.now += pause;
         self.pauses.retain(|(end, _)| *end > self.now);
-        for load in self.area.arrivals(self.now) {
-            match load {
-                Load::Call { site, server, serve } => self.sites[site].serve(server, serve),
-                Load::Data(deliver) => deliver(),
+        for payload in self.area.arrivals(self.now) {
+            match payload {
+                Payload::Call { site, server, serve } => self.sites[site].serve(server, serve),
+                Payload::Data(deliver) => deliver(),
             }
         }
         for index in 0..self.sites.len() {
             self.sites[index].beat(self.now, &mut self.dice);
             self.trace.note_hash(&self.sites[index].applied);
-            self.look_at(index)?;
+            self.observe(index)?;
         }
         for line in std::mem::take(&mut self.reports.lock().lines) {
             self.trace.tell(format!("{:?} {line}", self.now));
@@ -204,7 +204,12 @@ impl Federation {
             let id = site.state.as_ref().map(ClusterState::cluster_id);
             let leaders =
                 Vec::from_iter(site.leaders().filter(|it| it.target().name.as_str() == STREAM).map(Replica::shown));
-            format!("site {} {id:?}: {rows:?}\n  {leaders:?}\n  {:?}\n  {:?}", site.index, site.stored(), site.notes())
+            format!(
+                "site {} {id:?}: {rows:?}\n  {leaders:?}\n  {:?}\n  {:?}",
+                site.index,
+                site.stored(),
+                site.partition_states()
+            )
         });
         Vec::from_iter(shown).join("\n")
     }

@@ -137,7 +137,7 @@ async fn a_source_that_has_lost_its_end_and_has_written_again_has_parted() {
         run(&server, &format!("publish orders {value}")).await;
     }
     run(&server, "cursors set reader orders 2").await;
-    proxy.lead_to(server.grpc);
+    proxy.set_target(server.grpc);
     proxy.cut(false);
     us.until_state("orders", "parted").await;
     us.until_state("", "connected").await;
@@ -160,10 +160,10 @@ async fn a_server_of_the_source_that_does_not_know_a_new_partition_yet_makes_no_
     eu.run("publish orders a --partition 1").await;
     us.until_output("subscribe orders --partition 1 --values", "a").await;
     let lagging = Server::start(&earlier.path().join("data")).await;
-    eu.proxy.lead_to(lagging.grpc);
+    eu.proxy.set_target(lagging.grpc);
     us.until_output("links status", "the source has no such partition").await;
     assert_eq!(us.run("links strays orders").await, "There are no strays.\n");
-    eu.proxy.lead_to(eu.server.grpc);
+    eu.proxy.set_target(eu.server.grpc);
     eu.run("publish orders b --partition 1").await;
     us.until_output("subscribe orders --partition 1 --values", "a b").await;
     us.until_state("orders", "copying").await;

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy)]
-struct Way {
+struct Route {
     target: SocketAddr,
     is_cut: bool,
     bytes_per_second: Option<usize>,
@@ -20,14 +20,14 @@ struct Way {
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     /// Each change ends the connections.
-    way: watch::Sender<Way>,
+    route: watch::Sender<Route>,
 }
 
 impl Proxy {
     pub(super) async fn to(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, (way, mut changes)) =
-            (listener.local_addr().unwrap(), watch::channel(Way { target, is_cut: false, bytes_per_second: None }));
+        let (address, (route, mut changes)) =
+            (listener.local_addr().unwrap(), watch::channel(Route { target, is_cut: false, bytes_per_second: None }));
         tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
@@ -37,40 +37,40 @@ impl Proxy {
                         Ok(()) => connections.shutdown().await,
                         Err(_) => return,
                     },
-                    Ok((near, _)) = listener.accept() => drop(connections.spawn(carry(near, *changes.borrow()))),
+                    Ok((near, _)) = listener.accept() => drop(connections.spawn(forward(near, *changes.borrow()))),
                 }
             }
         });
-        Self { address, way }
+        Self { address, route }
     }
 
-    pub(super) fn lead_to(&self, target: SocketAddr) {
-        self.way.send_modify(|way| way.target = target);
+    pub(super) fn set_target(&self, target: SocketAddr) {
+        self.route.send_modify(|route| route.target = target);
     }
 
     pub(super) fn cut(&self, is_cut: bool) {
-        self.way.send_modify(|way| way.is_cut = is_cut);
+        self.route.send_modify(|route| route.is_cut = is_cut);
     }
 
     pub(super) fn slow_down(&self, bytes_per_second: usize) {
-        self.way.send_modify(|way| way.bytes_per_second = Some(bytes_per_second));
+        self.route.send_modify(|route| route.bytes_per_second = Some(bytes_per_second));
     }
 }
 
-async fn carry(near: TcpStream, way: Way) -> std::io::Result<()> {
-    if way.is_cut {
+async fn forward(near: TcpStream, route: Route) -> std::io::Result<()> {
+    if route.is_cut {
         return Ok(());
     }
-    let far = TcpStream::connect(way.target).await?;
+    let far = TcpStream::connect(route.target).await?;
     near.set_nodelay(true).and(far.set_nodelay(true))?;
     let ((mut asked, mut answers), (mut answered, mut questions)) = (near.into_split(), far.into_split());
     let back = async {
         let (mut buffer, mut ticks) =
-            (vec![0; way.bytes_per_second.map_or(1 << 16, |it| it / 100)], tokio::time::interval(TICK));
+            (vec![0; route.bytes_per_second.map_or(1 << 16, |it| it / 100)], tokio::time::interval(TICK));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while let count @ 1.. = answered.read(&mut buffer).await? {
             answers.write_all(&buffer[..count]).await?;
-            if way.bytes_per_second.is_some() {
+            if route.bytes_per_second.is_some() {
                 ticks.tick().await;
             }
         }

@@ -18,15 +18,15 @@ use crate::cluster::transactor::{Act, Acted};
 use crate::cluster::words::{PartitionKey, Target, broker, key_of};
 
 /// A group that works in the writer only, and one that also commits once in a mirror.
-pub(super) const FOLLOWING: &str = "following";
-pub(super) const APART: &str = "apart";
+pub(super) const FOLLOWING_GROUP: &str = "following";
+pub(super) const DIVERGING_GROUP: &str = "apart";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Published {
     pub(super) site: usize,
     pub(super) partition: u32,
     /// Whether it is in a transaction that will not commit.
-    pub(super) is_doomed: bool,
+    pub(super) will_abort: bool,
     /// The last message of its key that its cluster had before.
     pub(super) has_read: Option<u64>,
 }
@@ -41,8 +41,8 @@ pub(super) struct Reports {
     pub(super) done_count: u64,
     /// The highest position that any client has asked for.
     pub(super) position_max: Offset,
-    /// The position that [`APART`] has committed in a mirror. `None` while that is not confirmed.
-    pub(super) apart: BTreeMap<(usize, Option<StreamId>, PositionKind), Option<Offset>>,
+    /// The position that [`DIVERGING_GROUP`] has committed in a mirror. `None` while that is not confirmed.
+    pub(super) mirror_commits: BTreeMap<(usize, Option<StreamId>, PositionKind), Option<Offset>>,
     /// The positions that the servers of each cluster keep.
     pub(super) positions: BTreeMap<(usize, u64), Vec<Positions>>,
 }
@@ -65,12 +65,12 @@ impl Federation {
         writers[self.dice.index(writers.len())]
     }
 
-    fn new_parcel(&mut self, site: usize, partition: u32, is_doomed: bool) -> Parcel {
+    fn new_parcel(&mut self, site: usize, partition: u32, will_abort: bool) -> Parcel {
         let numbers = self.published.len() as u64..=self.published.len() as u64 + self.dice.below(4);
         for number in numbers.clone() {
             let known = self.ledger.history(&self.sites[site], STREAM, partition).messages.values();
             let has_read = known.map(|it| it.number).rfind(|it| key_of_message(*it) == key_of_message(number));
-            self.published.push(Published { site, partition, is_doomed, has_read });
+            self.published.push(Published { site, partition, will_abort, has_read });
         }
         Parcel::new(numbers.map(|number| ([&number.to_be_bytes()[..], &[b'.'; 40]].concat(), None)).collect())
     }
@@ -119,29 +119,31 @@ impl Federation {
         };
         let place = (site, self.sites[site].stream().map(|stream| stream.id), kind);
         let (is_writer, mut reports) = (self.sites[site].is_writer(), self.reports.lock());
-        if !is_writer && (reports.apart.contains_key(&place) || self.dice.percent(80)) {
+        if !is_writer && (reports.mirror_commits.contains_key(&place) || self.dice.percent(80)) {
             return "no position".to_owned();
         }
-        reports.apart.extend((!is_writer).then_some((place, None)));
+        reports.mirror_commits.extend((!is_writer).then_some((place, None)));
         reports.position_max = reports.position_max.max(offset);
         drop(reports);
-        let (group, reports) =
-            (if is_writer && self.dice.percent(50) { FOLLOWING } else { APART }, Arc::clone(&self.reports));
+        let (group, reports) = (
+            if is_writer && self.dice.percent(50) { FOLLOWING_GROUP } else { DIVERGING_GROUP },
+            Arc::clone(&self.reports),
+        );
         self.serve(site, |client| async move {
             if commit(&client, kind, group, offset).await && !is_writer {
-                reports.lock().apart.insert(place, Some(offset));
+                reports.lock().mirror_commits.insert(place, Some(offset));
             }
         });
         format!("commit {kind:?} `{group}` at {offset} in site {site}")
     }
 
     /// Asks all servers for their positions, and each cluster for the status of its links.
-    pub(super) fn survey(&mut self) {
+    pub(super) fn poll_status(&mut self) {
         for site in 0..self.sites.len() {
             for server in self.sites[site].servers.keys().copied() {
                 let reports = Arc::clone(&self.reports);
                 self.sites[site].serve(server, |client| async move {
-                    let kept = client.broker.links().kept_positions(&[STREAM.to_owned()].into()).await;
+                    let kept = client.broker.links().local_positions(&[STREAM.to_owned()].into()).await;
                     reports.lock().positions.insert((site, server), kept.unwrap_or_default());
                 });
             }

@@ -6,19 +6,19 @@ use std::time::Duration;
 use liftbridge_proto::v1::change_link_request::Change;
 
 use super::plan::{Failover, Kind};
-use super::wide_area::Way;
+use super::wide_area::Route;
 use super::{Federation, STREAM};
 
-const RECOVERY_MAX: Duration = Duration::from_mins(6);
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(6);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The operator gives the links this long to do their own work.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const OPERATOR_DELAY: Duration = Duration::from_secs(30);
 /// How long all has to stay as it is. Open transactions end within this time.
-const QUIET: Duration = Duration::from_secs(12);
+const QUIET_PERIOD: Duration = Duration::from_secs(12);
 
 impl Federation {
     pub(super) fn recover(&mut self) -> Result<(), String> {
-        self.pairs().into_iter().for_each(|(from, to)| self.area.change(from, to, |way| *way = Way::default()));
+        self.pairs().into_iter().for_each(|(from, to)| self.area.change(from, to, |route| *route = Route::default()));
         if self.plan.has_wrong_clock {
             let right = self.sites[0].servers[&1].clock_off;
             self.sites
@@ -26,12 +26,12 @@ impl Federation {
                 .flat_map(|site| site.servers.values_mut())
                 .for_each(|server| server.clock_off = right);
         }
-        let (end, mut quiet_since, mut helped_at) = (self.now + RECOVERY_MAX, self.now, self.now);
-        while self.now < quiet_since + QUIET {
+        let (end, mut quiet_since, mut helped_at) = (self.now + RECOVERY_TIMEOUT, self.now, self.now);
+        while self.now < quiet_since + QUIET_PERIOD {
             let sent_bytes = self.area.batch_bytes();
             self.start_all();
-            self.survey();
-            self.pass(LOOK_INTERVAL)?;
+            self.poll_status();
+            self.pass(CHECK_INTERVAL)?;
             let is_silent = (sent_bytes == self.area.batch_bytes())
                 .then_some(())
                 .ok_or_else(|| "8: the traffic does not end".to_owned());
@@ -40,17 +40,17 @@ impl Federation {
                 return Err(amiss);
             }
             quiet_since = self.now;
-            if self.now > helped_at + TIMEOUT {
+            if self.now > helped_at + OPERATOR_DELAY {
                 helped_at = self.now;
-                self.help();
+                self.intervene();
             }
         }
         Ok(())
     }
 
-    fn help(&mut self) {
+    fn intervene(&mut self) {
         self.apply_remedies();
-        if self.plan.is_rough {
+        if self.plan.loses_commits {
             // A mirror that is ahead of another mirror waits until that one has passed it.
             (0..40).for_each(|_| drop(self.publish(false)));
             self.force_elections(0);
@@ -71,7 +71,7 @@ impl Federation {
     }
 
     pub(super) fn are_all_copying(&mut self) -> bool {
-        self.survey();
+        self.poll_status();
         self.check_states().is_ok()
     }
 
@@ -93,9 +93,9 @@ impl Federation {
 
     fn check_end(&mut self) -> Result<(), String> {
         self.check_states()?;
-        if self.plan.is_rough {
+        if self.plan.loses_commits {
             self.ledger.forget_logs();
-            (0..self.sites.len()).try_for_each(|site| self.look_at(site))?;
+            (0..self.sites.len()).try_for_each(|site| self.observe(site))?;
         }
         match self.plan.kind {
             Kind::Mirror(_) => self.check_mirrors(),

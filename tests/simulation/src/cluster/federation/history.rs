@@ -16,7 +16,7 @@ use crate::cluster::replica::Replica;
 
 /// A committed message in one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct StoredMessage {
     pub(super) number: u64,
     pub(super) offset: Offset,
     pub(super) time: Timestamp,
@@ -25,18 +25,18 @@ pub(super) struct Stored {
 /// One partition in one cluster.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    pub(super) messages: BTreeMap<Offset, Stored>,
+    pub(super) messages: BTreeMap<Offset, StoredMessage>,
     pub(super) numbers: BTreeSet<u64>,
     /// All before it was read.
     pub(super) end: Offset,
     /// Retention has removed these offsets before they were read.
     pub(super) unseen: Vec<Range<Offset>>,
     /// The messages of open transactions, by producer.
-    open: BTreeMap<u64, Vec<Stored>>,
+    open: BTreeMap<u64, Vec<StoredMessage>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Log {
+struct LogKey {
     site: usize,
     stream: StreamId,
     partition: u32,
@@ -44,9 +44,9 @@ struct Log {
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    logs: BTreeMap<Log, History>,
+    logs: BTreeMap<LogKey, History>,
     /// Each message as its own cluster has committed it.
-    pub(super) originals: BTreeMap<u64, Stored>,
+    pub(super) originals: BTreeMap<u64, StoredMessage>,
     /// The messages that a link has listed as strays, or as missed.
     pub(super) strays: BTreeSet<u64>,
     pub(super) missed: BTreeSet<u64>,
@@ -58,7 +58,7 @@ pub(super) struct Ledger {
     pub(super) switch_count: u64,
 }
 
-static NOTHING: History = History {
+static EMPTY_HISTORY: History = History {
     messages: BTreeMap::new(),
     numbers: BTreeSet::new(),
     end: Offset::ZERO,
@@ -68,7 +68,7 @@ static NOTHING: History = History {
 
 impl History {
     /// Returns the messages that have become committed.
-    fn read(&mut self, leader: &Replica) -> Result<Vec<Stored>, String> {
+    fn read(&mut self, leader: &Replica) -> Result<Vec<StoredMessage>, String> {
         let (mut new, end) = (Vec::new(), leader.high_watermark());
         let Some(view) = leader.view().filter(|_| self.end < end) else { return Ok(new) };
         self.unseen.extend(Some(self.end..view.log_start()).filter(|unseen| !unseen.is_empty()));
@@ -84,11 +84,11 @@ impl History {
         Ok(new)
     }
 
-    fn decide(&mut self, batch: &Batch, end: Offset) -> Vec<Stored> {
+    fn decide(&mut self, batch: &Batch, end: Offset) -> Vec<StoredMessage> {
         let (producer, offsets) = (batch.header().producer.map_or(0, |stamp| stamp.id), self.end..end);
         let records = batch.records().flatten().filter(|record| offsets.contains(&record.offset));
-        let messages =
-            records.filter_map(|it| Some(Stored { number: number_of(&it.value)?, offset: it.offset, time: it.time }));
+        let messages = records
+            .filter_map(|it| Some(StoredMessage { number: number_of(&it.value)?, offset: it.offset, time: it.time }));
         match batch.role() {
             BatchRole::Plain => return messages.collect(),
             BatchRole::Commit => return self.open.remove(&producer).unwrap_or_default(),
@@ -107,7 +107,9 @@ impl Ledger {
     /// That of the stream that has the name now.
     pub(super) fn history(&self, site: &Site, name: &str, partition: u32) -> &History {
         let stream = site.state.as_ref().and_then(|state| state.streams().get(name));
-        stream.and_then(|it| self.logs.get(&Log { site: site.index, stream: it.id, partition })).unwrap_or(&NOTHING)
+        stream
+            .and_then(|it| self.logs.get(&LogKey { site: site.index, stream: it.id, partition }))
+            .unwrap_or(&EMPTY_HISTORY)
     }
 
     /// Those of one partition in all clusters, also of deleted streams.
@@ -132,11 +134,11 @@ impl Ledger {
 
 impl Federation {
     /// Reads what the leaders of a cluster have committed since the last look.
-    pub(super) fn look_at(&mut self, site: usize) -> Result<(), String> {
+    pub(super) fn observe(&mut self, site: usize) -> Result<(), String> {
         let leaders = self.sites[site].leaders().map(|leader| (leader.target(), leader));
         let mut found = Vec::new();
         for (target, leader) in leaders.filter(|(it, _)| [STREAM, CONFLICTS].contains(&it.name.as_str())) {
-            let log = Log { site, stream: target.key.stream, partition: target.key.partition.get() };
+            let log = LogKey { site, stream: target.key.stream, partition: target.key.partition.get() };
             let new = self.ledger.logs.entry(log).or_default().read(leader)?;
             found.extend(new.into_iter().map(|stored| (log, stored, target.name.as_str() == STREAM)));
         }
@@ -149,16 +151,16 @@ impl Federation {
             history.messages.insert(stored.offset, stored);
             history.numbers.insert(stored.number);
         }
-        self.look_at_notes(site);
+        self.observe_partition_states(site);
         Ok(())
     }
 
-    fn on_committed(&mut self, log: Log, stored: Stored) -> Result<(), String> {
+    fn on_committed(&mut self, log: LogKey, stored: StoredMessage) -> Result<(), String> {
         let published = self.message(stored.number);
-        if published.is_doomed {
+        if published.will_abort {
             return Err("2: its transaction was never committed".to_owned());
         }
-        if self.plan.is_rough {
+        if self.plan.loses_commits {
             self.ledger.copy_count += u64::from(published.site != log.site);
             self.ledger.originals.entry(stored.number).or_insert(stored);
             return Ok(());
@@ -178,9 +180,9 @@ impl Federation {
         }
     }
 
-    fn look_at_notes(&mut self, site: usize) {
+    fn observe_partition_states(&mut self, site: usize) {
         let (mut strays, mut missed) = (Vec::new(), Vec::new());
-        for notes in self.sites[site].notes() {
+        for notes in self.sites[site].partition_states() {
             let gap_end = self.ledger.gap_ends.entry(notes.partition).or_default();
             *gap_end = notes.gaps.iter().map(|gap| gap.end).fold(*gap_end, Offset::max);
             let own = self.ledger.history(&self.sites[site], STREAM, notes.partition);

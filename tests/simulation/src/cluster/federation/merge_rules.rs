@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::clients::key_of_message;
-use super::history::{History, Stored};
+use super::history::{History, StoredMessage};
 use super::plan::Cleaning;
 use super::site::Site;
 use super::{CONFLICTS, Federation, STREAM};
 
 impl Federation {
     /// For a message that a merge has just added to `log`.
-    pub(super) fn check_merged(&self, log: &History, new: Stored) -> Result<(), String> {
+    pub(super) fn check_merged(&self, log: &History, new: StoredMessage) -> Result<(), String> {
         if log.numbers.contains(&new.number) {
             return Err("7: it is stored twice".to_owned());
         }
@@ -31,7 +31,7 @@ impl Federation {
             if log.numbers.len() < log.messages.len() {
                 return Err(format!("7: {place} has a message twice"));
             }
-            if self.plan.is_rough {
+            if self.plan.loses_commits {
                 continue;
             }
             let originals = self.ledger.originals.values().filter(|it| self.message(it.number).partition == partition);
@@ -47,12 +47,12 @@ impl Federation {
         Ok(())
     }
 
-    fn check_arrived(&self, site: &Site, original: Stored, rule: &str) -> Result<(), &'static str> {
-        let (Stored { number, time, .. }, ledger) = (original, &self.ledger);
+    fn check_arrived(&self, site: &Site, original: StoredMessage, rule: &str) -> Result<(), &'static str> {
+        let (StoredMessage { number, time, .. }, ledger) = (original, &self.ledger);
         let published = self.message(number);
         let [log, at_origin] =
             [site, &self.sites[published.site]].map(|it| ledger.history(it, STREAM, published.partition));
-        let has_key = |it: &&Stored| it.number != number && key_of_message(it.number) == key_of_message(number);
+        let has_key = |it: &&StoredMessage| it.number != number && key_of_message(it.number) == key_of_message(number);
         let is_replaced =
             |log: &History| log.messages.values().filter(has_key).any(|it| ledger.originals[&it.number].time >= time);
         let is_compacted = self.plan.cleaning == Cleaning::Compaction && is_replaced(at_origin);

@@ -3,17 +3,19 @@
 use liftbridge_broker::{PositionKind, Positions};
 use liftbridge_types::Offset;
 
-use super::clients::{APART, FOLLOWING, key_of_message};
-use super::history::{History, Stored};
+use super::clients::{DIVERGING_GROUP, FOLLOWING_GROUP, key_of_message};
+use super::history::{History, StoredMessage};
 use super::plan::{Cleaning, Failover, Kind};
 use super::site::Site;
 use super::{Federation, STREAM};
 
 impl Federation {
     /// For a message that its own cluster has just committed.
-    pub(super) fn check_offset(&self, partition: u32, new: Stored) -> Result<(), String> {
-        let mut logs =
-            self.ledger.all(partition).filter(|_| matches!(self.plan.kind, Kind::Mirror(it) if it < Failover::Rivals));
+    pub(super) fn check_offset(&self, partition: u32, new: StoredMessage) -> Result<(), String> {
+        let mut logs = self
+            .ledger
+            .all(partition)
+            .filter(|_| matches!(self.plan.kind, Kind::Mirror(it) if it < Failover::CompetingSources));
         match logs.find_map(|(site, history)| Some((site, history.messages.get(&new.offset)?))) {
             Some((site, other)) => Err(format!("3: site {site} has {other:?} at this offset")),
             None => Ok(()),
@@ -53,9 +55,9 @@ impl Federation {
     }
 
     /// Whether a mirror's log has no excuse for not having a message.
-    fn lacks(&self, own: &History, message: Stored) -> bool {
-        let Stored { number, offset, .. } = message;
-        let replaces = |later: &Stored| key_of_message(later.number) == key_of_message(number);
+    fn lacks(&self, own: &History, message: StoredMessage) -> bool {
+        let StoredMessage { number, offset, .. } = message;
+        let replaces = |later: &StoredMessage| key_of_message(later.number) == key_of_message(number);
         let mut later =
             self.ledger.all(self.message(number).partition).flat_map(|(_, log)| log.messages.range(offset.next()..));
         let is_replaced = self.plan.cleaning == Cleaning::Compaction && later.any(|(_, it)| replaces(it));
@@ -72,14 +74,16 @@ impl Federation {
         let [writer] = Vec::from_iter(self.sites.iter().filter(|site| site.is_writer()))[..] else {
             return Err("there is not exactly one writer".to_owned());
         };
-        if !self.plan.is_rough {
+        if !self.plan.loses_commits {
             self.check_has_acked(writer).map_err(|broken| format!("5: {broken}, and is no listed stray"))?;
         }
         for (mirror, source) in self.sites.iter().filter_map(|site| Some((site, self.source_of(site)?))) {
             for partition in 0..self.plan.partitions {
                 let [own, theirs] = [mirror, source].map(|site| self.ledger.history(site, STREAM, partition));
-                let is_other = |it: &&Stored| self.plan.is_rough && theirs.messages.get(&it.offset) != Some(it);
-                let is_missing = |log, it: &&Stored| !self.ledger.strays.contains(&it.number) && self.lacks(log, **it);
+                let is_other =
+                    |it: &&StoredMessage| self.plan.loses_commits && theirs.messages.get(&it.offset) != Some(it);
+                let is_missing =
+                    |log, it: &&StoredMessage| !self.ledger.strays.contains(&it.number) && self.lacks(log, **it);
                 if let Some(found) = theirs.messages.values().find(|it| is_missing(own, it)) {
                     return Err(format!("1: site {} lacks {found:?} of partition {partition}", mirror.index));
                 }
@@ -98,7 +102,7 @@ impl Federation {
     /// A takeover moves a position across offsets without messages.
     pub(super) fn check_copied_positions(&self) -> Result<(), String> {
         let reports = self.reports.lock();
-        for ((site, _), kept) in reports.positions.iter().filter(|_| !self.plan.is_rough) {
+        for ((site, _), kept) in reports.positions.iter().filter(|_| !self.plan.loses_commits) {
             let logs = || self.ledger.all(0).filter(|(of, _)| of == site).map(|(_, log)| log);
             for (copy, position) in kept.iter().filter(|it| !it.is_own).filter_map(|it| Some((it, position_of(it)?))) {
                 let passed = reports.position_max.min(position)..position;
@@ -117,23 +121,26 @@ impl Federation {
 
     fn check_last_positions(&self, mirror: &Site, source: &Site) -> Result<(), String> {
         let (reports, stored) = (self.reports.lock(), mirror.stored());
-        for kind in [PositionKind::Cursor, PositionKind::Kafka].into_iter().filter(|_| !self.plan.is_rough) {
+        for kind in [PositionKind::Cursor, PositionKind::Kafka].into_iter().filter(|_| !self.plan.loses_commits) {
             let find = |site: &Site, name: &str| {
                 let kept = reports.positions.iter().filter(|((of, _), _)| *of == site.index).flat_map(|(_, kept)| kept);
                 kept.into_iter().find(|it| it.kind == kind && it.name == name)
             };
             let committed =
-                reports.apart.get(&(mirror.index, mirror.stream().map(|it| it.id), kind)).copied().flatten();
-            if committed.is_some() && !stored.was_source && find(mirror, APART).and_then(position_of) != committed {
+                reports.mirror_commits.get(&(mirror.index, mirror.stream().map(|it| it.id), kind)).copied().flatten();
+            if committed.is_some()
+                && !stored.was_source
+                && find(mirror, DIVERGING_GROUP).and_then(position_of) != committed
+            {
                 return Err(format!(
                     "6: site {} has {:?}, but committed {committed:?}",
                     mirror.index,
-                    find(mirror, APART)
+                    find(mirror, DIVERGING_GROUP)
                 ));
             }
-            let (own, theirs) = (find(mirror, FOLLOWING), find(source, FOLLOWING));
+            let (own, theirs) = (find(mirror, FOLLOWING_GROUP), find(source, FOLLOWING_GROUP));
             let follows = self.plan.failover() == Failover::Switches
-                && !stored.own_groups.iter().any(|it| it.ends_with(FOLLOWING));
+                && !stored.own_groups.iter().any(|it| it.ends_with(FOLLOWING_GROUP));
             if follows && own.is_none_or(|it| !it.is_own) && own.and_then(position_of) != theirs.and_then(position_of) {
                 return Err(format!("6: site {} has {own:?}, and its source {theirs:?}", mirror.index));
             }

@@ -9,7 +9,7 @@ use liftbridge_proto::v1::{ChangeLinkRequest, TakeoverTerms};
 use liftbridge_types::{SettingOverrides, StreamName, Subject};
 
 use super::plan::{Cleaning, Failover, Kind};
-use super::{FOUNDING_MAX, Federation, STREAM};
+use super::{Federation, SETUP_TIMEOUT, STREAM};
 
 const MESSAGES_KEPT: u64 = 15;
 
@@ -26,9 +26,9 @@ impl Federation {
             group: None,
             partitions: self.plan.partitions,
             // Elections can be forced only while most servers are up.
-            replicas: if self.plan.is_rough { ReplicaCount::UpTo(2) } else { ReplicaCount::EveryBroker },
+            replicas: if self.plan.loses_commits { ReplicaCount::UpTo(2) } else { ReplicaCount::EveryBroker },
             overrides: SettingOverrides {
-                min_isr: self.plan.is_rough.then_some(1),
+                min_isr: self.plan.loses_commits.then_some(1),
                 compact_enabled: Some(cleaning == Cleaning::Compaction),
                 retention_max_messages: Some(if cleaning == Cleaning::ShortRetention { MESSAGES_KEPT } else { 0 }),
                 ..SettingOverrides::default()
@@ -49,8 +49,8 @@ impl Federation {
     }
 
     /// Repeats a command until it succeeds.
-    pub(super) fn insist(&mut self, site: usize, name: &str, change: &Change) -> Result<(), String> {
-        let (before, end) = (self.reports.lock().done_count, self.now + FOUNDING_MAX);
+    pub(super) fn retry_command(&mut self, site: usize, name: &str, change: &Change) -> Result<(), String> {
+        let (before, end) = (self.reports.lock().done_count, self.now + SETUP_TIMEOUT);
         while self.reports.lock().done_count == before {
             (self.now < end).then_some(()).ok_or_else(|| format!("site {site} refuses {change:?}"))?;
             self.command(site, name, change.clone());
@@ -113,7 +113,7 @@ impl Federation {
             });
             self.command(site, STREAM, change);
         }
-        self.survey();
+        self.poll_status();
         "the operator looks".to_owned()
     }
 }

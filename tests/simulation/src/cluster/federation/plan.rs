@@ -13,7 +13,7 @@ pub(super) struct Plan {
     pub(super) has_wrong_clock: bool,
     /// Whether sources lose committed messages: by forced elections, by power cuts without syncs, and because their
     /// streams are created again. Then only the logs at the end are judged.
-    pub(super) is_rough: bool,
+    pub(super) loses_commits: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(super) enum Failover {
     /// Also takeovers, by a cluster that has copied the gaps of all earlier ones.
     Takeovers,
     /// Also while another takeover is under way. Then two clusters can give out the same offsets.
-    Rivals,
+    CompetingSources,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,22 +47,22 @@ impl Plan {
         let kind = match seed % 10 {
             0 | 1 => Kind::Mirror(Failover::Switches),
             2 | 3 => Kind::Mirror(Failover::Takeovers),
-            4 => Kind::Mirror(Failover::Rivals),
+            4 => Kind::Mirror(Failover::CompetingSources),
             5 => Kind::Mirror(Failover::Never),
             6 | 7 => Kind::Merge("all"),
             8 => Kind::Merge("latest"),
             _ => Kind::Merge("report"),
         };
-        let is_rough = matches!(seed % 10, 5 | 6);
+        let loses_commits = matches!(seed % 10, 5 | 6);
         let cleaning = match (kind, dice.below(4)) {
-            _ if is_rough => Cleaning::Never,
+            _ if loses_commits => Cleaning::Never,
             (Kind::Mirror(_), 0) | (Kind::Merge("all"), 0 | 1) => Cleaning::ShortRetention,
             (Kind::Mirror(_), 1) | (Kind::Merge("latest" | "report"), 0 | 1) => Cleaning::Compaction,
             _ => Cleaning::Never,
         };
         let (sites, partitions) = (2 + dice.index(2), 1 + u32::from(dice.percent(50)));
         let has_wrong_clock = matches!(kind, Kind::Merge("latest" | "report")) && seed % 30 >= 20;
-        Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), has_wrong_clock, is_rough }
+        Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), has_wrong_clock, loses_commits }
     }
 
     pub(super) fn failover(&self) -> Failover {

@@ -24,7 +24,7 @@ use crate::cluster::settings::{Repeating, Settings};
 use crate::cluster::words::Said;
 
 /// The most that the clocks of two clusters differ, in nanoseconds.
-const CLOCKS_APART_MAX: u64 = 20_000_000_000;
+const CLOCK_SKEW_MAX: u64 = 20_000_000_000;
 /// With it, a clock is more than 30 seconds ahead of each other one.
 const CLOCK_ERROR: i64 = 55_000_000_000;
 
@@ -42,7 +42,7 @@ pub(super) struct Site {
 
 /// What one partition of the linked stream remembers.
 #[derive(Debug)]
-pub(super) struct Notes {
+pub(super) struct PartitionState {
     pub(super) partition: u32,
     pub(super) stored: StoredPartition,
     pub(super) gaps: Vec<Range<Offset>>,
@@ -54,8 +54,9 @@ impl Site {
         // Cuts outlast it, and the position of a merge must outlast them.
         (repeating.expects_offsets, repeating.limits.expire_after) = (false, Duration::from_secs(10));
         let mut settings = Settings::roll(dice, repeating);
-        settings.sync = if plan.is_rough && count == 1 && index == 0 { SyncPolicy::Never } else { SyncPolicy::Commit };
-        let clock_off = (dice.below(CLOCKS_APART_MAX) >> dice.below(3).pow(3)).cast_signed();
+        settings.sync =
+            if plan.loses_commits && count == 1 && index == 0 { SyncPolicy::Never } else { SyncPolicy::Commit };
+        let clock_off = (dice.below(CLOCK_SKEW_MAX) >> dice.below(3).pow(3)).cast_signed();
         let clock_off = clock_off + if plan.has_wrong_clock && index == 0 { CLOCK_ERROR } else { 0 };
         let mut config = LinksConfig::default();
         if dice.percent(30) {
@@ -76,7 +77,7 @@ impl Site {
         }
     }
 
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_fully_up(&self) -> bool {
         self.servers.values().all(Server::serves)
     }
 
@@ -182,10 +183,10 @@ impl Site {
         StoredStream::decode(entry.map(|it| it.entry.value.clone()).unwrap_or_default()).expect("the links wrote it")
     }
 
-    pub(super) fn notes(&self) -> Vec<Notes> {
+    pub(super) fn partition_states(&self) -> Vec<PartitionState> {
         let entry = self.state.as_ref().and_then(|state| state.links().streams.get(STREAM));
         let partitions = entry.into_iter().flat_map(|it| &it.partitions);
-        Vec::from_iter(partitions.map(|(id, it)| Notes {
+        Vec::from_iter(partitions.map(|(id, it)| PartitionState {
             partition: id.get(),
             stored: StoredPartition::decode(it.entry.value.clone()).expect("the links wrote it"),
             gaps: it.gaps.clone(),

@@ -11,7 +11,7 @@ use futures_util::stream::{BoxStream, poll_fn};
 use futures_util::{FutureExt as _, StreamExt as _};
 use liftbridge_broker::LinkError;
 use liftbridge_dice::Dice;
-use liftbridge_links::port::{Answer, Dialer, Pieces, SourceServer};
+use liftbridge_links::port::{Dialer, PieceStream, ResponseFuture, SourceServer};
 use liftbridge_proto::v1::{
     ChangeLinkResponse, CopyRequest, DemoteRequest, DemoteResponse, DescribeSourceRequest, PositionsRequest,
     PositionsResponse, ReturnStraysRequest, SourceDescription,
@@ -24,14 +24,14 @@ use crate::cluster::process::Client;
 
 /// The quality of the way from one cluster to another.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Way {
+pub(super) struct Route {
     pub(super) delay_max_ms: u64,
     /// How long each byte of a batch takes.
     pub(super) byte_time: Duration,
     pub(super) is_cut: bool,
 }
 
-pub(super) enum Load {
+pub(super) enum Payload {
     /// It begins a task on a server.
     Call { site: usize, server: u64, serve: Box<dyn FnOnce(Client) -> BoxFuture<'static, ()> + Send> },
     /// It wakes a task that waits for it.
@@ -40,16 +40,16 @@ pub(super) enum Load {
 
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug)]
-struct Line {
+struct HalfConnection {
     connection: u64,
     from: usize,
     to: usize,
     last_due: Duration,
 }
 
-struct Flight {
-    line: Line,
-    load: Load,
+struct InFlight {
+    line: HalfConnection,
+    payload: Payload,
 }
 
 pub(super) struct WideArea(Mutex<State>);
@@ -57,8 +57,8 @@ pub(super) struct WideArea(Mutex<State>);
 struct State {
     now: Duration,
     dice: Dice,
-    ways: BTreeMap<(usize, usize), Way>,
-    flights: Vec<Flight>,
+    routes: BTreeMap<(usize, usize), Route>,
+    flights: Vec<InFlight>,
     connection_count: u64,
     /// The connections that have lost a part. They take nothing more in either direction.
     broken: BTreeSet<u64>,
@@ -67,11 +67,11 @@ struct State {
 
 impl WideArea {
     pub(super) fn new(seed: u64) -> Arc<Self> {
-        let (now, ways, flights, connection_count, broken, batch_bytes) = Default::default();
+        let (now, routes, flights, connection_count, broken, batch_bytes) = Default::default();
         Arc::new(Self(Mutex::new(State {
             now,
             dice: Dice::new(seed),
-            ways,
+            routes,
             flights,
             connection_count,
             broken,
@@ -79,8 +79,8 @@ impl WideArea {
         })))
     }
 
-    pub(super) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Way)) {
-        change(self.0.lock().ways.entry((from, to)).or_default());
+    pub(super) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Route)) {
+        change(self.0.lock().routes.entry((from, to)).or_default());
     }
 
     /// Ends the connections that have something on its way.
@@ -94,48 +94,48 @@ impl WideArea {
         self.0.lock().batch_bytes
     }
 
-    pub(super) fn arrivals(&self, now: Duration) -> Vec<Load> {
-        let State { now: known, ways, flights, .. } = &mut *self.0.lock();
+    pub(super) fn arrivals(&self, now: Duration) -> Vec<Payload> {
+        let State { now: known, routes, flights, .. } = &mut *self.0.lock();
         *known = now;
-        let is_due = |Flight { line, .. }: &mut Flight| {
-            line.last_due <= now && !ways.get(&(line.from, line.to)).is_some_and(|way| way.is_cut)
+        let is_due = |InFlight { line, .. }: &mut InFlight| {
+            line.last_due <= now && !routes.get(&(line.from, line.to)).is_some_and(|route| route.is_cut)
         };
-        flights.extract_if(.., is_due).map(|flight| flight.load).collect()
+        flights.extract_if(.., is_due).map(|flight| flight.payload).collect()
     }
 
     /// The lines there and back.
-    fn connect(&self, near: usize, far: usize) -> [Line; 2] {
+    fn connect(&self, near: usize, far: usize) -> [HalfConnection; 2] {
         let mut state = self.0.lock();
         state.connection_count += 1;
-        let line = |from, to| Line { connection: state.connection_count, from, to, last_due: Duration::ZERO };
+        let line = |from, to| HalfConnection { connection: state.connection_count, from, to, last_due: Duration::ZERO };
         [line(near, far), line(far, near)]
     }
 
     /// Returns false if the line is broken.
-    fn send(&self, line: &mut Line, batch_bytes: usize, load: Load) -> bool {
+    fn send(&self, line: &mut HalfConnection, batch_bytes: usize, payload: Payload) -> bool {
         let mut state = self.0.lock();
         if state.broken.contains(&line.connection) {
             return false;
         }
-        let way = state.ways.get(&(line.from, line.to)).copied().unwrap_or_default();
-        let delay = Duration::from_millis(state.dice.below(way.delay_max_ms + 1));
+        let route = state.routes.get(&(line.from, line.to)).copied().unwrap_or_default();
+        let delay = Duration::from_millis(state.dice.below(route.delay_max_ms + 1));
         line.last_due =
-            line.last_due.max(state.now + delay) + way.byte_time * u32::try_from(batch_bytes).expect("it is small");
+            line.last_due.max(state.now + delay) + route.byte_time * u32::try_from(batch_bytes).expect("it is small");
         state.batch_bytes += batch_bytes as u64;
-        state.flights.push(Flight { line: *line, load });
+        state.flights.push(InFlight { line: *line, payload });
         true
     }
 
     /// Sends an item to the receiver of a channel.
-    fn pass_on<T: Send + 'static>(
+    fn send_item<T: Send + 'static>(
         &self,
-        line: &mut Line,
+        line: &mut HalfConnection,
         bytes: usize,
         item: T,
         to: &mpsc::UnboundedSender<T>,
     ) -> bool {
         let to = to.clone();
-        !to.is_closed() && self.send(line, bytes, Load::Data(Box::new(move || drop(to.send(item)))))
+        !to.is_closed() && self.send(line, bytes, Payload::Data(Box::new(move || drop(to.send(item)))))
     }
 }
 
@@ -161,12 +161,12 @@ impl Dialer for Gateway {
     fn dial(&self, address: &str) -> Arc<dyn SourceServer> {
         let (site, server) = address.trim_start_matches("site-").split_once(':').expect("it is a simulated address");
         let (site, server) = (site.parse().expect("it is a number"), server.parse().expect("it is a number"));
-        Arc::new(FarServer { near: self.clone(), site, server })
+        Arc::new(RemoteServer { near: self.clone(), site, server })
     }
 }
 
 #[derive(Debug)]
-struct FarServer {
+struct RemoteServer {
     near: Gateway,
     site: usize,
     server: u64,
@@ -179,52 +179,52 @@ fn status_of(error: LinkError) -> Status {
     }
 }
 
-impl FarServer {
+impl RemoteServer {
     /// Begins a task there, which gets the line back. Returns the line to it.
     fn call<F: Future<Output = ()> + Send + 'static>(
         &self,
-        serve: impl FnOnce(Client, Line) -> F + Send + 'static,
-    ) -> Line {
+        serve: impl FnOnce(Client, HalfConnection) -> F + Send + 'static,
+    ) -> HalfConnection {
         let Self { near: Gateway { area, site: near }, site, server } = self;
         let [mut out, back] = area.connect(*near, *site);
         let serve = Box::new(move |client| serve(client, back).boxed());
-        area.send(&mut out, 0, Load::Call { site: *site, server: *server, serve });
+        area.send(&mut out, 0, Payload::Call { site: *site, server: *server, serve });
         out
     }
 
-    fn ask<T: Send + 'static, F>(&self, serve: impl FnOnce(Client) -> F + Send + 'static) -> Answer<T>
+    fn ask<T: Send + 'static, F>(&self, serve: impl FnOnce(Client) -> F + Send + 'static) -> ResponseFuture<T>
     where
         F: Future<Output = Result<T, LinkError>> + Send + 'static,
     {
         let ((reply, answer), area) = (oneshot::channel(), Arc::clone(&self.near.area));
         self.call(|client, mut back| async move {
             let outcome = serve(client).await.map_err(status_of);
-            area.send(&mut back, 0, Load::Data(Box::new(move || drop(reply.send(outcome)))));
+            area.send(&mut back, 0, Payload::Data(Box::new(move || drop(reply.send(outcome)))));
         });
         answer.map(|answer| answer.unwrap_or_else(|_| Err(Status::unavailable("the connection is lost")))).boxed()
     }
 }
 
-impl SourceServer for FarServer {
-    fn describe(&self, request: DescribeSourceRequest) -> Answer<SourceDescription> {
+impl SourceServer for RemoteServer {
+    fn describe(&self, request: DescribeSourceRequest) -> ResponseFuture<SourceDescription> {
         self.ask(|it| async move { it.links.describe(&it.caller, request).await })
     }
 
-    fn positions(&self, request: PositionsRequest) -> Answer<PositionsResponse> {
+    fn positions(&self, request: PositionsRequest) -> ResponseFuture<PositionsResponse> {
         self.ask(|it| async move { it.links.positions(&it.caller, request).await })
     }
 
-    fn demote(&self, request: DemoteRequest) -> Answer<DemoteResponse> {
+    fn demote(&self, request: DemoteRequest) -> ResponseFuture<DemoteResponse> {
         self.ask(|it| async move { Ok(DemoteResponse { generation: it.links.demote(request).await? }) })
     }
 
-    fn return_strays(&self, request: ReturnStraysRequest) -> Answer<ChangeLinkResponse> {
+    fn return_strays(&self, request: ReturnStraysRequest) -> ResponseFuture<ChangeLinkResponse> {
         self.ask(|it| async move {
             it.links.return_strays(&it.caller, request).await.map(|()| ChangeLinkResponse::default())
         })
     }
 
-    fn copy(&self, mut requests: BoxStream<'static, CopyRequest>) -> Answer<Pieces> {
+    fn copy(&self, mut requests: BoxStream<'static, CopyRequest>) -> ResponseFuture<PieceStream> {
         let ((to_source, mut arrived), (to_caller, mut pieces)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let (area, far_area) = (Arc::clone(&self.near.area), Arc::clone(&self.near.area));
@@ -233,7 +233,7 @@ impl SourceServer for FarServer {
             let copying = links.copy(caller, poll_fn(move |context| arrived.poll_recv(context)), answers);
             let sending = async {
                 while let Some(piece) = sent.recv().await
-                    && far_area.pass_on(&mut back, piece.as_ref().map_or(0, |it| it.batches.len()), piece, &to_caller)
+                    && far_area.send_item(&mut back, piece.as_ref().map_or(0, |it| it.batches.len()), piece, &to_caller)
                 {
                 }
             };
@@ -244,7 +244,7 @@ impl SourceServer for FarServer {
         });
         tokio::spawn(async move {
             while let Some(request) = requests.next().await
-                && area.pass_on(&mut out, 0, Ok(request), &to_source)
+                && area.send_item(&mut out, 0, Ok(request), &to_source)
             {}
         });
         std::future::ready(Ok(poll_fn(move |context| pieces.poll_recv(context)).boxed())).boxed()

@@ -10,7 +10,7 @@ use liftbridge_types::{PartitionId, SchemaSettings, SettingOverrides, StreamName
 use prost::Message;
 
 use crate::Links;
-use crate::rules::conflicts::Conflicts;
+use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::roles;
 use crate::rules::settings;
 use crate::stored::Stream;
@@ -22,14 +22,14 @@ const SIDE_STREAM_WINDOW: Duration = Duration::from_mins(10);
 
 /// A stream of a source, and the pattern that has chosen it.
 #[derive(Clone, Copy)]
-pub(crate) struct Chosen<'a> {
+pub(crate) struct MatchedStream<'a> {
     pub(crate) cluster: &'a SourceDescription,
     pub(crate) stream: &'a SourceStream,
     pub(crate) options: &'a LinkPattern,
 }
 
-impl Chosen<'_> {
-    pub(crate) fn name_here(&self) -> String {
+impl MatchedStream<'_> {
+    pub(crate) fn local_name(&self) -> String {
         if self.options.rename.is_empty() {
             self.stream.name.clone()
         } else {
@@ -60,26 +60,26 @@ pub(crate) fn refused(reason: impl std::fmt::Display) -> LinkError {
 
 impl Links {
     /// Creates a mirror. Its name must be free.
-    pub(crate) async fn create_mirror(&self, name: &str, chosen: Chosen<'_>) -> Result<(), LinkError> {
-        let mut stream = self.new_stream(name, chosen)?;
-        stream.at = Timestamp::from_nanos(chosen.stream.identity);
+    pub(crate) async fn create_mirror(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+        let mut stream = self.new_stream(name, matched)?;
+        stream.at = Timestamp::from_nanos(matched.stream.identity);
 
-        let (identity, generation) = (chosen.stream.identity, chosen.stream.generation);
-        let stored = StoredStream { identity, generation, mirrored: Some(chosen.source()), ..StoredStream::default() };
+        let (identity, generation) = (matched.stream.identity, matched.stream.generation);
+        let stored = StoredStream { identity, generation, mirrored: Some(matched.source()), ..StoredStream::default() };
         self.set_mirror(&mut stream.overrides, &stored);
-        self.here().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
     }
 
     /// Makes a mirror of a stream that is here already: a restored copy, or the empty registry.
-    pub(crate) async fn adopt_mirror(&self, mut own: Stream, chosen: Chosen<'_>) -> Result<(), LinkError> {
-        if own.name() == SCHEMAS.name && own.stored.identity != chosen.stream.identity {
-            let logs = self.here().committed([(own.agreed.id, PartitionId::default())].into()).await;
+    pub(crate) async fn adopt_mirror(&self, mut own: Stream, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+        if own.name() == SCHEMAS.name && own.stored.identity != matched.stream.identity {
+            let logs = self.local().committed([(own.agreed.id, PartitionId::default())].into()).await;
             if logs.first().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?.1.end.get() > 0 {
                 return Err(refused("the registry of this cluster is not empty"));
             }
-            (own.stored.identity, own.stored.generation) = (chosen.stream.identity, chosen.stream.generation);
+            (own.stored.identity, own.stored.generation) = (matched.stream.identity, matched.stream.generation);
         }
-        if own.stored.identity != chosen.stream.identity {
+        if own.stored.identity != matched.stream.identity {
             return Err(refused("another stream has that name here: give the mirror another one with `--as`"));
         }
         let is_filled = own.stored.mirrored.is_none() && own.agreed.overrides.topic_configs.is_mirror();
@@ -87,51 +87,51 @@ impl Links {
             return Err(refused("a restore, a bridge, a merge or a change of its writer is at work on it"));
         }
         if own.stored.mirrored.is_none()
-            && (own.version > 0 || chosen.stream.source_cluster == self.broker.cluster_id())
+            && (own.version > 0 || matched.stream.source_cluster == self.broker.cluster_id())
         {
             return Err(refused("this cluster is its source: see `links switch` and `links rejoin`"));
         }
         own.stored.is_adopted |= own.version == 0;
-        roles::set_source(&mut own.stored, chosen.source());
+        roles::set_source(&mut own.stored, matched.source());
         self.put_stream(&own, SettingOverrides::default()).await
     }
 
     /// Adds a merge to a stream, which is created if necessary.
-    pub(crate) async fn add_merge(&self, name: &str, chosen: Chosen<'_>) -> Result<(), LinkError> {
-        let theirs = chosen.settings()?;
-        if chosen.stream.name == SCHEMAS.name || theirs.optimistic_concurrency_control == Some(true) {
+    pub(crate) async fn add_merge(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+        let theirs = matched.settings()?;
+        if matched.stream.name == SCHEMAS.name || theirs.optimistic_concurrency_control == Some(true) {
             return Err(refused("a registry, or a stream with concurrency control, cannot be merged"));
         }
-        let new = self.new_stream(name, chosen)?;
+        let new = self.new_stream(name, matched)?;
         if self.stream(name).is_none() {
-            self.here().commit(Command::CreateStream(new)).await?;
+            self.local().commit(Command::CreateStream(new)).await?;
         }
         let changed = self.change_stream(name, |own| {
-            let applied = self.here().applied(&own.agreed.overrides);
-            let (identity, merged) = (chosen.stream.identity, &own.stored.merged);
+            let applied = self.local().effective_settings(&own.agreed.overrides);
+            let (identity, merged) = (matched.stream.identity, &own.stored.merged);
             if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
                 return Err(refused("it is a mirror here, or has concurrency control"));
             }
-            if theirs.encryption == Some(true) && !applied.encryption && !chosen.options.is_unencrypted {
+            if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
                 return Err(refused("it is encrypted there, and not here: allow that with `--unencrypted`"));
             }
             let is_other =
-                |it: &&StoredSource| it.cluster_id != chosen.cluster.cluster_id || it.stream != chosen.stream.name;
+                |it: &&StoredSource| it.cluster_id != matched.cluster.cluster_id || it.stream != matched.stream.name;
             if own.stored.identity == identity || merged.iter().filter(is_other).any(|it| it.identity == identity) {
                 return Err(refused("it has the messages of that stream already"));
             }
             if applied.compact_enabled && merged.iter().filter(is_other).count() >= COMPACTED_MERGES_MAX {
                 return Err(refused(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
             }
-            let usual = if applied.compact_enabled { Conflicts::Latest } else { Conflicts::All };
-            let present = Conflicts::named(&own.stored.conflicts).filter(|_| !merged.is_empty());
-            let rule = Conflicts::named(&chosen.options.conflicts).or(present).unwrap_or(usual);
-            if rule == Conflicts::All && applied.compact_enabled {
+            let usual = if applied.compact_enabled { ConflictPolicy::Latest } else { ConflictPolicy::All };
+            let present = ConflictPolicy::from_name(&own.stored.conflicts).filter(|_| !merged.is_empty());
+            let rule = ConflictPolicy::from_name(&matched.options.conflicts).or(present).unwrap_or(usual);
+            if rule == ConflictPolicy::All && applied.compact_enabled {
                 return Err(refused("with `--conflicts all`, compaction would keep another value in each cluster"));
             }
             match merged.iter().position(|it| !is_other(&it)) {
-                Some(known) => own.stored.merged[known].options = Some(chosen.options.clone()),
-                None => own.stored.merged.push(chosen.source()),
+                Some(known) => own.stored.merged[known].options = Some(matched.options.clone()),
+                None => own.stored.merged.push(matched.source()),
             }
             rule.name().clone_into(&mut own.stored.conflicts);
             Ok(())
@@ -139,48 +139,48 @@ impl Links {
         changed.await.map(drop)
     }
 
-    fn new_stream(&self, name: &str, chosen: Chosen<'_>) -> Result<CreateStream, LinkError> {
-        let (theirs, options) = (chosen.settings()?, chosen.options);
+    fn new_stream(&self, name: &str, matched: MatchedStream<'_>) -> Result<CreateStream, LinkError> {
+        let (theirs, options) = (matched.settings()?, matched.options);
         if self.broker.is_servers_stream(name)
-            || name.starts_with("__") && name != chosen.stream.name
+            || name.starts_with("__") && name != matched.stream.name
             || name == SCHEMAS.name
         {
             return Err(refused("that name belongs to the servers"));
         }
-        self.check_schemas(&theirs, chosen)?;
-        let old_name = (name != chosen.stream.name).then_some(chosen.stream.name.as_str());
-        let mut overrides = settings::followed(&theirs, &SettingOverrides::default(), options, old_name);
+        self.check_schemas(&theirs, matched)?;
+        let old_name = (name != matched.stream.name).then_some(matched.stream.name.as_str());
+        let mut overrides = settings::changes_to_follow(&theirs, &SettingOverrides::default(), options, old_name);
         if theirs.encryption == Some(true) && !options.is_unencrypted {
-            if !self.here().has_master_key() {
+            if !self.local().has_master_key() {
                 return Err(refused("it is encrypted there, and this cluster has no master key: see `--unencrypted`"));
             }
             overrides.encryption = Some(true);
         }
-        let subject = if chosen.stream.subject == chosen.stream.name { name } else { &chosen.stream.subject };
+        let subject = if matched.stream.subject == matched.stream.name { name } else { &matched.stream.subject };
         Ok(CreateStream {
             name: StreamName::new(name).map_err(refused)?,
             subject: Subject::new(subject).map_err(refused)?,
             group: None,
-            partitions: chosen.stream.partitions,
+            partitions: matched.stream.partitions,
             replicas: if options.replicas == 0 {
                 ReplicaCount::UpTo(DEFAULT_REPLICAS)
             } else {
                 ReplicaCount::Exactly(options.replicas)
             },
             overrides,
-            at: self.here().now(),
+            at: self.local().now(),
         })
     }
 
     /// The ids of two registries mean different schemas.
-    pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, chosen: Chosen<'_>) -> Result<(), LinkError> {
+    pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         let is_checked = theirs.topic_configs.iter().any(|(name, _)| SchemaSettings::has_config(name));
-        let registry = self.here().schema_registry();
+        let registry = self.local().schema_registry();
         let is_mirrored = self.stream(SCHEMAS.name).is_some_and(|it| it.version > 0);
         if !is_checked
-            || chosen.options.ignores_schemas
+            || matched.options.ignores_schemas
             || is_mirrored
-            || registry.contains("://") && registry == chosen.cluster.schema_registry
+            || registry.contains("://") && registry == matched.cluster.schema_registry
         {
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl Links {
     }
 
     /// The stream `NAME.suffix`, for messages that `NAME` does not keep. It is created if necessary.
-    pub(crate) async fn make_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
+    pub(crate) async fn ensure_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
         let name = format!("{}.{suffix}", of.name());
         if self.stream(&name).is_none() {
             let (encryption, duplicate_window) = (of.agreed.overrides.encryption, Some(SIDE_STREAM_WINDOW));
@@ -206,9 +206,9 @@ impl Links {
                     compact_enabled: Some(false),
                     ..SettingOverrides::default()
                 },
-                at: self.here().now(),
+                at: self.local().now(),
             };
-            let created = self.here().commit(Command::CreateStream(stream)).await;
+            let created = self.local().commit(Command::CreateStream(stream)).await;
             // Another partition may have been first.
             created.map_err(LinkError::unavailable).or_else(|error| self.stream(&name).map(drop).ok_or(error))?;
         }

@@ -6,29 +6,32 @@ use liftbridge_broker::LedPartition;
 use liftbridge_proto::v1::Gap;
 use liftbridge_types::{Offset, Timestamp};
 
-use super::{Feed, settled_end};
-use crate::own_log::mark_before;
-use crate::trouble::{State, Trouble, shown_time};
+use super::{Fetcher, stable_end};
+use crate::local_log::mark_before;
+use crate::state::{CopyStatus, State, format_time};
 
-impl Feed {
+impl Fetcher {
     pub(super) async fn take_over(
         &self,
         led: &LedPartition,
         generation: u64,
         skipped: u64,
-    ) -> Result<Infallible, Trouble> {
-        let (partition, end) = (self.assigned.partition, settled_end(led).await?);
-        let notes = self.links.notes(&self.stream, partition);
+    ) -> Result<Infallible, CopyStatus> {
+        let (partition, end) = (self.assignment.partition, stable_end(led).await?);
+        let notes = self.links.partition_state(&self.stream, partition);
         let is_noted = notes.stored.gap_of == generation;
         let noted = notes.gaps.last().filter(|_| is_noted).copied();
         if notes.stored.ready_in != generation && noted.is_none_or(|gap| end.get() < gap.end) {
-            let known_end = Offset::new(self.notes().source_end).max(self.gauge.lock().source_end).max(end);
+            let known_end = Offset::new(self.progress().source_end).max(self.stats.lock().source_end).max(end);
             let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
-            let gap =
-                noted.unwrap_or(Gap { start: end.get(), end: gap_end.get(), time: self.links.here().now().as_nanos() });
+            let gap = noted.unwrap_or(Gap {
+                start: end.get(),
+                end: gap_end.get(),
+                time: self.links.local().now().as_nanos(),
+            });
             let copied = match mark_before(led, end).await? {
                 Some(mark) => {
-                    format!("copied up to {} at {}", mark.offset, shown_time(Timestamp::from_nanos(mark.time)))
+                    format!("copied up to {} at {}", mark.offset, format_time(Timestamp::from_nanos(mark.time)))
                 }
                 None => format!("copied all before {end}"),
             };
@@ -38,7 +41,7 @@ impl Feed {
                 gap.end
             );
             // The note comes first. So a later leader finishes the same gap.
-            let noting = self.links.note(&self.stream, partition, |notes| {
+            let noting = self.links.update_partition_state(&self.stream, partition, |notes| {
                 if std::mem::replace(&mut notes.stored.gap_of, generation) != generation {
                     // A gap is noted before it is copied.
                     notes.gaps.retain(|known| known.end <= end.get());
@@ -49,16 +52,16 @@ impl Feed {
                 }
             });
             noting.await?;
-            let last = self.links.notes(&self.stream, partition).gaps.pop().unwrap_or(gap);
+            let last = self.links.partition_state(&self.stream, partition).gaps.pop().unwrap_or(gap);
             self.append_gap(end..Offset::new(last.end), None).await?;
         }
-        let ready = self.links.note(&self.stream, partition, |notes| {
+        let ready = self.links.update_partition_state(&self.stream, partition, |notes| {
             notes.stored.ready_in = generation;
             // It says nothing about a later source.
             notes.stored.feeds.iter_mut().for_each(|feed| feed.source_end = 0);
         });
         ready.await?;
-        self.gauge.lock().on_trouble(State::TakingOver.because(""), self.links.here().now());
+        self.stats.lock().on_stopped(State::TakingOver.because(""), self.links.local().now());
         std::future::pending().await
     }
 }

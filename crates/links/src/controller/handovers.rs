@@ -9,16 +9,16 @@ use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_types::SettingOverrides;
 use liftbridge_types::internal_streams::SCHEMAS;
 
-use super::{Findings, Steward};
+use super::{LinkController, StatusEntries};
 use crate::Links;
 use crate::rules::roles;
+use crate::state::{CopyStatus, State};
 use crate::stored::Stream;
-use crate::trouble::{State, Trouble};
 
 impl Links {
     fn is_ready(&self, stream: &Stream) -> bool {
         let mut partitions = stream.agreed.numbered_partitions();
-        partitions.all(|(id, _)| self.notes(stream, id).stored.ready_in == stream.stored.generation)
+        partitions.all(|(id, _)| self.partition_state(stream, id).stored.ready_in == stream.stored.generation)
     }
 
     pub(super) fn is_ready_to_switch(&self, stream: &Stream) -> bool {
@@ -35,7 +35,7 @@ impl Links {
                 roles::open(&mut stream.stored);
                 stream.stored.skips_ids = stream.name() == SCHEMAS.name;
                 let _ = self.put_stream(&stream, SettingOverrides::default()).await;
-            } else if stream.stored.skips_ids && self.here().skip_schema_ids().await.is_ok() {
+            } else if stream.stored.skips_ids && self.local().skip_schema_ids().await.is_ok() {
                 // The stream may have changed meanwhile. If that failed this change, the ids would be skipped again.
                 let noted = self.change_stream(stream.name(), |it| {
                     it.stored.skips_ids = false;
@@ -51,22 +51,22 @@ impl Links {
     async fn move_groups_to_gaps(&self, stream: &Stream) -> Result<(), LinkError> {
         let all = self.all_positions(&[stream.name().to_owned()].into()).await?;
         let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
-        let empty_ends = self.here().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
-            Some((id.get(), kafka_offset(log.end)..self.notes(stream, id).gaps.last()?.start.cast_signed()))
+        let empty_ends = self.local().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
+            Some((id.get(), kafka_offset(log.end)..self.partition_state(stream, id).gaps.last()?.start.cast_signed()))
         });
         let empty_ends = BTreeMap::from_iter(empty_ends);
         for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
             let moved = |(id, offset)| Some((id, empty_ends.get(&id).filter(|empty| empty.contains(&offset))?.end));
             group.offsets = group.offsets.into_iter().filter_map(moved).collect();
             let stored =
-                self.here().store_for_kafka(&stream.agreed, &group, PositionCopy { replaces_own: false }).await;
+                self.local().store_kafka_positions(&stream.agreed, &group, PositionCopy { replaces_own: false }).await;
             stored.map_err(LinkError::unavailable)?;
         }
         Ok(())
     }
 
     /// Changes a stream unless it has had another handover meanwhile.
-    async fn go_on(&self, seen: &Stream, change: impl Fn(&mut Stream)) -> Result<(), LinkError> {
+    async fn change_if_same_handover(&self, seen: &Stream, change: impl Fn(&mut Stream)) -> Result<(), LinkError> {
         let changed = self.change_stream(seen.name(), |stream| {
             if stream.agreed.id == seen.agreed.id
                 && (stream.stored.generation, &stream.stored.handover)
@@ -80,9 +80,9 @@ impl Links {
     }
 }
 
-impl Steward {
-    pub(super) async fn give_up_late_switches(&self, streams: &[Stream]) -> Result<(), Trouble> {
-        let now = self.links.here().now().as_nanos();
+impl LinkController {
+    pub(super) async fn give_up_late_switches(&self, streams: &[Stream]) -> Result<(), CopyStatus> {
+        let now = self.links.local().now().as_nanos();
         for stream in
             streams.iter().filter(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(end)) if end < now))
         {
@@ -92,20 +92,22 @@ impl Steward {
     }
 
     async fn give_up(&self, stream: &Stream, reason: &str) -> Result<(), LinkError> {
-        self.links.go_on(stream, |it| roles::begin(&mut it.stored, Handover::GivesUp(reason.to_owned()))).await
+        self.links
+            .change_if_same_handover(stream, |it| roles::begin(&mut it.stored, Handover::GivesUp(reason.to_owned())))
+            .await
     }
 
     /// Tells the other cluster what its streams have become.
-    pub(super) async fn demote(&mut self, streams: &[Stream], findings: &mut Findings) {
+    pub(super) async fn demote(&mut self, streams: &[Stream], entries: &mut StatusEntries) {
         self.demoted.retain(|id, _| streams.iter().any(|it| it.agreed.id == *id && it.stored.handover.is_some()));
         for stream in streams {
-            if let Err(trouble) = self.demote_one(stream).await {
-                findings.add(stream.name(), trouble);
+            if let Err(status) = self.demote_one(stream).await {
+                entries.add(stream.name(), status);
             }
         }
     }
 
-    async fn demote_one(&mut self, stream: &Stream) -> Result<(), Trouble> {
+    async fn demote_one(&mut self, stream: &Stream) -> Result<(), CopyStatus> {
         let (own, links) = (&stream.stored, &self.links);
         let other = match own.handover {
             Some(Handover::SwitchesUntil(_)) if self.demoted.get(&stream.agreed.id) == Some(&own.generation) => None,
@@ -121,28 +123,30 @@ impl Steward {
         // A mirror only passes a takeover on. The writer is the one to show that it has a rival.
         let is_outdated = own.mirrored.is_some() && described.is_some_and(|it| it.generation >= own.rival_in);
         match (&own.handover, answer) {
-            (_, Err(trouble)) if trouble.state == State::Waiting => return Err(trouble),
+            (_, Err(status)) if status.state == State::Waiting => return Err(status),
             (Some(Handover::SwitchesUntil(_)), Ok(_)) => drop(self.demoted.insert(stream.agreed.id, own.generation)),
-            (Some(Handover::SwitchesUntil(_)), Err(trouble)) => self.give_up(stream, &trouble.detail).await?,
-            (Some(Handover::GivesUp(_)), Err(trouble)) if mirrors_this => return Err(trouble),
+            (Some(Handover::SwitchesUntil(_)), Err(status)) => self.give_up(stream, &status.detail).await?,
+            (Some(Handover::GivesUp(_)), Err(status)) if mirrors_this => return Err(status),
             (Some(Handover::GivesUp(reason)), _) => {
                 links
-                    .go_on(stream, |it| (it.stored.handover, it.stored.failed_switch) = (None, reason.clone()))
+                    .change_if_same_handover(stream, |it| {
+                        (it.stored.handover, it.stored.failed_switch) = (None, reason.clone())
+                    })
                     .await?;
             }
-            (_, Err(trouble)) if !mirrors_this && !is_outdated => return Err(State::TwoWriters.because(trouble.detail)),
-            _ => links.go_on(stream, |it| it.stored.rival = None).await?,
+            (_, Err(status)) if !mirrors_this && !is_outdated => return Err(State::TwoWriters.because(status.detail)),
+            _ => links.change_if_same_handover(stream, |it| it.stored.rival = None).await?,
         }
         Ok(())
     }
 
-    pub(super) async fn finish_switches(&self, ready: &[&Stream]) -> Result<(), Trouble> {
+    pub(super) async fn finish_switches(&self, ready: &[&Stream]) -> Result<(), CopyStatus> {
         for stream in ready {
             match self.source_of(stream).map(|source| source.partitions) {
                 Some(partitions) if partitions as usize > stream.agreed.partitions.len() => {
                     self.give_up(stream, "the source has new partitions").await?
                 }
-                _ => self.links.go_on(stream, |it| roles::open(&mut it.stored)).await?,
+                _ => self.links.change_if_same_handover(stream, |it| roles::open(&mut it.stored)).await?,
             }
         }
         Ok(())

@@ -15,13 +15,13 @@ use liftbridge_proto::v1::{DescribeSourceRequest, LinkedStreamStatus, SourceDesc
 use liftbridge_types::StreamId;
 use tokio::time::Instant;
 
-pub(crate) use self::adopting::{Chosen, refused};
-pub(crate) use self::following::chosen_by;
+pub(crate) use self::adopting::{MatchedStream, refused};
+pub(crate) use self::following::matching_pattern;
 use crate::Links;
-use crate::board::Finding;
-use crate::remote::Remote;
+use crate::local_status::StatusEntry;
+use crate::remote::RemoteCluster;
+use crate::state::{CopyStatus, State};
 use crate::stored::{Link, Stream};
-use crate::trouble::{State, Trouble};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Publishers wait while a stream is switched.
@@ -29,33 +29,33 @@ const SWITCH_INTERVAL: Duration = Duration::from_millis(50);
 /// A right at the source can change without a new version there.
 const DESCRIPTION_AGE_MAX: Duration = Duration::from_mins(1);
 
-pub(crate) struct Steward {
+pub(crate) struct LinkController {
     links: Arc<Links>,
     link: Arc<Link>,
-    remote: Arc<Remote>,
+    remote: Arc<RemoteCluster>,
     source: SourceDescription,
-    asked: Option<(Vec<String>, Instant)>,
+    last_describe: Option<(Vec<String>, Instant)>,
     /// The version here at which all streams were in line with `source`.
-    followed: Option<u64>,
+    reconciled_version: Option<u64>,
     /// What the last look at the streams has found, by their names here.
-    of_streams: Vec<(String, Trouble)>,
+    stream_errors: Vec<(String, CopyStatus)>,
     /// The switches for which the source is demoted, by generation.
     demoted: BTreeMap<StreamId, u64>,
-    positions: positions::Copied,
+    positions: positions::PositionSync,
 }
 
 /// What a round has found, by stream. The empty name stands for the link.
 #[derive(Default)]
-struct Findings(BTreeMap<String, Finding>);
+struct StatusEntries(BTreeMap<String, StatusEntry>);
 
-impl Findings {
+impl StatusEntries {
     fn of(&mut self, stream: &str) -> &mut LinkedStreamStatus {
         &mut self.0.entry(stream.to_owned()).or_default().status
     }
 
-    fn add(&mut self, stream: &str, Trouble { state, detail, severity }: Trouble) {
+    fn add(&mut self, stream: &str, CopyStatus { state, detail, severity }: CopyStatus) {
         let found = self.0.entry(stream.to_owned()).or_default();
-        if found.status.state.is_empty() || State::named(&found.status.state) < state {
+        if found.status.state.is_empty() || State::from_name(&found.status.state) < state {
             found.status.state = state.name().to_owned();
             found.status.detail = detail;
         }
@@ -65,53 +65,54 @@ impl Findings {
     }
 }
 
-impl Steward {
+impl LinkController {
     pub(crate) fn new(links: &Arc<Links>, link: &Arc<Link>) -> Self {
-        let (source, asked, followed, of_streams, demoted, positions) = Default::default();
+        let (source, last_describe, reconciled_version, stream_errors, demoted, positions) = Default::default();
         let (links, remote, link) = (Arc::clone(links), links.remote(link), Arc::clone(link));
-        Self { links, link, remote, source, asked, followed, of_streams, demoted, positions }
+        Self { links, link, remote, source, last_describe, reconciled_version, stream_errors, demoted, positions }
     }
 
     pub(crate) async fn run(mut self) {
         loop {
-            let (version, mut findings) = (self.links.here().version(), Findings::default());
+            let (version, mut entries) = (self.links.local().version(), StatusEntries::default());
             let cluster_id = &self.link.stored.cluster_id;
             let mut streams = self.links.linked_streams();
             streams
                 .retain(|it| it.sources_in(cluster_id).chain(&it.stored.rival).any(|it| it.cluster_id == *cluster_id));
             let is_switching = streams.iter().any(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(_))));
-            let outcome = Box::pin(self.round(&streams, version, &mut findings)).await;
+            let outcome = Box::pin(self.round(&streams, version, &mut entries)).await;
             let pause = if is_switching && outcome.is_ok() { SWITCH_INTERVAL } else { ROUND_INTERVAL };
-            findings.add("", outcome.err().unwrap_or_else(|| State::Connected.because("")));
-            self.show(findings);
+            entries.add("", outcome.err().unwrap_or_else(|| State::Connected.because("")));
+            self.publish_status(entries);
             // An operator's command is carried out at once.
-            let _ = tokio::time::timeout(pause, self.links.here().version_after(version)).await;
+            let _ = tokio::time::timeout(pause, self.links.local().version_after(version)).await;
             tokio::time::sleep(SWITCH_INTERVAL).await;
         }
     }
 
-    async fn round(&mut self, streams: &[Stream], version: u64, findings: &mut Findings) -> Result<(), Trouble> {
+    async fn round(&mut self, streams: &[Stream], version: u64, entries: &mut StatusEntries) -> Result<(), CopyStatus> {
         // What is ready before the source is asked has its last partitions and positions afterwards.
         let ready = Vec::from_iter(streams.iter().filter(|it| self.links.is_ready_to_switch(it)));
         self.give_up_late_switches(streams).await?;
 
         self.describe(streams).await?;
-        self.demote(streams, findings).await;
-        if self.followed != Some(version) {
-            self.of_streams = self.follow(streams).await;
+        self.demote(streams, entries).await;
+        if self.reconciled_version != Some(version) {
+            self.stream_errors = self.follow(streams).await;
             // What only waits is tried again in the next round.
-            self.followed = self.of_streams.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
+            self.reconciled_version =
+                self.stream_errors.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
-        self.of_streams.iter().for_each(|(name, trouble)| findings.add(name, trouble.clone()));
-        self.copy_positions(streams, !ready.is_empty(), findings).await.map_err(
-            |Trouble { state, detail, .. }| {
+        self.stream_errors.iter().for_each(|(name, status)| entries.add(name, status.clone()));
+        self.copy_positions(streams, !ready.is_empty(), entries).await.map_err(
+            |CopyStatus { state, detail, .. }| {
                 state.because(format_args!("the positions of groups are not copied: {detail}"))
             },
         )?;
         self.finish_switches(&ready).await
     }
 
-    async fn describe(&mut self, streams: &[Stream]) -> Result<(), Trouble> {
+    async fn describe(&mut self, streams: &[Stream]) -> Result<(), CopyStatus> {
         let stored = &self.link.stored;
         let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
         let names = streams
@@ -119,14 +120,17 @@ impl Steward {
             .flat_map(|it| it.sources_in(&stored.cluster_id).chain(&it.stored.rival))
             .map(|it| &it.stream);
         let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
-        let is_known =
-            self.asked.as_ref().is_some_and(|(asked, at)| *asked == patterns && at.elapsed() < DESCRIPTION_AGE_MAX);
+        let is_known = self
+            .last_describe
+            .as_ref()
+            .is_some_and(|(last_describe, at)| *last_describe == patterns && at.elapsed() < DESCRIPTION_AGE_MAX);
         let known_version = if is_known { self.source.version } else { 0 };
         let mut found =
             self.remote.describe(DescribeSourceRequest { patterns: patterns.clone(), known_version }).await?;
         if found.version != known_version {
             found.streams.sort_by(|one, other| one.name.cmp(&other.name));
-            (self.source, self.asked, self.followed) = (found, Some((patterns, Instant::now())), None);
+            (self.source, self.last_describe, self.reconciled_version) =
+                (found, Some((patterns, Instant::now())), None);
         }
         Ok(())
     }
@@ -141,15 +145,18 @@ impl Steward {
         self.source.streams.get(self.source.streams.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
     }
 
-    fn show(&self, findings: Findings) {
-        let (now, mut board) = (self.links.here().now().as_nanos(), self.links.board.lock());
-        let before = board.findings.remove(&self.link.name).unwrap_or_default();
-        let before = before.iter().map(|Finding { status, .. }| ((&status.stream, &status.state), status.since));
+    fn publish_status(&self, entries: StatusEntries) {
+        let (now, mut local_status) = (self.links.local().now().as_nanos(), self.links.local_status.lock());
+        let before = local_status.entries.remove(&self.link.name).unwrap_or_default();
+        let before = before.iter().map(|StatusEntry { status, .. }| ((&status.stream, &status.state), status.since));
         let before = BTreeMap::from_iter(before);
-        let shown = findings.0.into_iter().map(|(stream, Finding { status, severity })| {
+        let shown = entries.0.into_iter().map(|(stream, StatusEntry { status, severity })| {
             let since = before.get(&(&stream, &status.state)).copied().unwrap_or(now);
-            Finding { status: LinkedStreamStatus { link: self.link.name.clone(), stream, since, ..status }, severity }
+            StatusEntry {
+                status: LinkedStreamStatus { link: self.link.name.clone(), stream, since, ..status },
+                severity,
+            }
         });
-        board.findings.insert(self.link.name.clone(), shown.collect());
+        local_status.entries.insert(self.link.name.clone(), shown.collect());
     }
 }

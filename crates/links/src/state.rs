@@ -27,7 +27,7 @@ macro_rules! states {
             }
 
             /// The state of a later release counts as a refusal.
-            pub(crate) fn named(name: &str) -> Self {
+            pub(crate) fn from_name(name: &str) -> Self {
                 match name {
                     $($name => Self::$state,)*
                     _ => Self::Refused,
@@ -59,24 +59,24 @@ impl State {
         self >= Self::Missed
     }
 
-    pub(crate) fn because(self, detail: impl Display) -> Trouble {
+    pub(crate) fn because(self, detail: impl Display) -> CopyStatus {
         let severity = match self {
             Self::SourceGone | Self::Recreated => Severity::Warning,
             _ => Severity::Fault,
         };
-        Trouble { state: self, detail: detail.to_string(), severity }
+        CopyStatus { state: self, detail: detail.to_string(), severity }
     }
 }
 
 /// A state with its cause and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct CopyStatus {
     pub(crate) state: State,
     pub(crate) detail: String,
     pub(crate) severity: Severity,
 }
 
-impl Trouble {
+impl CopyStatus {
     /// Marks what a user with rights on only that stream can bring about.
     pub(crate) fn caused_by_user(self) -> Self {
         Self { severity: Severity::Warning, ..self }
@@ -94,16 +94,16 @@ pub(crate) enum Severity {
 }
 
 /// A time for operators, to the second.
-pub(crate) fn shown_time(time: Timestamp) -> impl Display {
+pub(crate) fn format_time(time: Timestamp) -> impl Display {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + time.since(Timestamp::EPOCH))
 }
 
 /// A trouble that ends by itself.
-pub(crate) fn waiting(detail: impl Display) -> Trouble {
+pub(crate) fn waiting(detail: impl Display) -> CopyStatus {
     State::Waiting.because(detail)
 }
 
-impl From<Status> for Trouble {
+impl From<Status> for CopyStatus {
     fn from(status: Status) -> Self {
         let cause = std::iter::successors(std::error::Error::source(&status), |it| it.source()).last();
         match (status.code(), cause) {
@@ -117,14 +117,14 @@ impl From<Status> for Trouble {
     }
 }
 
-impl From<LinkError> for Trouble {
+impl From<LinkError> for CopyStatus {
     fn from(error: LinkError) -> Self {
         if matches!(error, LinkError::Refused(_)) { State::Refused.because(error) } else { waiting(error) }
     }
 }
 
-impl From<Trouble> for LinkError {
-    fn from(Trouble { state, detail, .. }: Trouble) -> Self {
+impl From<CopyStatus> for LinkError {
+    fn from(CopyStatus { state, detail, .. }: CopyStatus) -> Self {
         if state == State::Waiting { Self::Unavailable(detail) } else { Self::Refused(detail) }
     }
 }

@@ -9,7 +9,7 @@ use liftbridge_proto::v1::CopyMark;
 use liftbridge_types::Offset;
 
 use crate::rules::marks::mark_in;
-use crate::trouble::{Trouble, waiting};
+use crate::state::{CopyStatus, waiting};
 
 /// How long a read waits for a block before it looks whether the store is down.
 pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// The archive reads ahead for each reader. These numbers are far from those of connections.
-pub(crate) fn new_reader() -> u64 {
+pub(crate) fn new_reader_id() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1 << 63);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
@@ -29,7 +29,7 @@ pub(crate) struct Read {
     pub(crate) next: Offset,
 }
 
-pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, reader: u64) -> Result<Read, Trouble> {
+pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, reader: u64) -> Result<Read, CopyStatus> {
     let unreadable = |failure: &dyn std::fmt::Display| waiting(format_args!("the partition cannot be read: {failure}"));
     let log_start = led.status().log_start;
     if start < log_start {
@@ -53,16 +53,16 @@ pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, re
 }
 
 /// The batch that covers a decided offset, unless it is gone.
-pub(crate) async fn batch_at(led: &LedPartition, offset: Offset) -> Result<Option<Batch>, Trouble> {
+pub(crate) async fn batch_at(led: &LedPartition, offset: Offset) -> Result<Option<Batch>, CopyStatus> {
     let covers = |batch: &Batch| (batch.header().base_offset..batch.header().end_offset()).contains(&offset);
-    Ok(read(led, offset, 1, new_reader()).await?.batches.into_iter().find(covers))
+    Ok(read(led, offset, 1, new_reader_id()).await?.batches.into_iter().find(covers))
 }
 
-pub(crate) async fn mark_at(led: &LedPartition, offset: Offset) -> Result<Option<CopyMark>, Trouble> {
+pub(crate) async fn mark_at(led: &LedPartition, offset: Offset) -> Result<Option<CopyMark>, CopyStatus> {
     Ok(batch_at(led, offset).await?.map(|batch| mark_in(&batch, offset)))
 }
 
-pub(crate) async fn mark_before(led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, Trouble> {
+pub(crate) async fn mark_before(led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, CopyStatus> {
     let Some(last) = end.previous() else { return Ok(None) };
     mark_at(led, last).await
 }

@@ -13,16 +13,16 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Links;
-use crate::board::{FeedKey, Gauge};
-use crate::feed::{Assignment, Feed, Job};
-use crate::rules::conflicts::Conflicts;
-use crate::steward::Steward;
+use crate::controller::LinkController;
+use crate::fetcher::{Assignment, Fetcher, FetcherMode};
+use crate::local_status::{FetcherKey, FetcherStats};
+use crate::rules::conflicts::ConflictPolicy;
 use crate::stored::{Link, Stream};
 
 /// A burst of changes is looked at once.
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const RECONCILE_DEBOUNCE: Duration = Duration::from_millis(20);
 /// A server can stop being the controller without a change of the metadata.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tasks by key, each with what it was made from.
 struct Tasks<K, V>(HashMap<K, (V, AbortOnDropHandle<()>)>);
@@ -41,46 +41,54 @@ impl<K: Eq + Hash, V: PartialEq> Tasks<K, V> {
 impl Links {
     /// Copies until it is dropped, or the broker stops.
     pub async fn run(self: Arc<Self>) {
-        let (mut feeds, mut stewards, mut seen) = (Tasks(HashMap::new()), Tasks(HashMap::new()), None);
+        let (mut fetchers, mut controllers, mut seen) = (Tasks(HashMap::new()), Tasks(HashMap::new()), None);
         loop {
-            let (version, is_controller) = (self.here().version(), self.here().is_controller());
+            let (version, is_controller) = (self.local().version(), self.local().is_controller());
             if seen.replace((version, is_controller)) != Some((version, is_controller)) {
                 let links = Vec::from_iter(self.links().into_iter().map(Arc::new));
                 self.remotes.lock().retain(|name, _| links.iter().any(|link| link.name == *name));
-                feeds.set(self.feeds(&links));
+                fetchers.set(self.fetchers(&links));
                 let tended = if is_controller { &links[..] } else { &[] };
-                self.board.lock().findings.retain(|name, _| tended.iter().any(|link| link.name == *name));
-                let steward = |link: &Arc<Link>| (link.name.clone(), link.version, Steward::new(&self, link).run());
-                stewards.set(tended.iter().map(steward).collect());
+                self.local_status.lock().entries.retain(|name, _| tended.iter().any(|link| link.name == *name));
+                let controller =
+                    |link: &Arc<Link>| (link.name.clone(), link.version, LinkController::new(&self, link).run());
+                controllers.set(tended.iter().map(controller).collect());
             }
             if is_controller {
                 self.finish_takeovers().await;
             }
-            if timeout(LOOK_INTERVAL, self.here().version_after(version)).await == Ok(None) {
+            if timeout(RECONCILE_INTERVAL, self.local().version_after(version)).await == Ok(None) {
                 return;
             }
-            sleep(LOOK_PAUSE).await;
+            sleep(RECONCILE_DEBOUNCE).await;
         }
     }
 
-    fn feeds(self: &Arc<Self>, links: &[Arc<Link>]) -> Vec<(FeedKey, Assignment, impl Future<Output = ()> + use<>)> {
-        let (streams, now) = (self.linked_streams(), self.here().now());
-        let (mut wanted, mut board) = (Vec::new(), self.board.lock());
-        let mut gauges = std::mem::take(&mut board.feeds);
+    fn fetchers(
+        self: &Arc<Self>,
+        links: &[Arc<Link>],
+    ) -> Vec<(FetcherKey, Assignment, impl Future<Output = ()> + use<>)> {
+        let (streams, now) = (self.linked_streams(), self.local().now());
+        let (mut wanted, mut local_status) = (Vec::new(), self.local_status.lock());
+        let mut gauges = std::mem::take(&mut local_status.fetchers);
         for stream in streams.into_iter().map(Arc::new) {
-            for assigned in self.assignments(&stream, links) {
-                let Assignment { source, source_partition, .. } = &assigned;
-                let key = FeedKey {
+            for assignment in self.assignments(&stream, links) {
+                let Assignment { source, source_partition, .. } = &assignment;
+                let key = FetcherKey {
                     stream: stream.agreed.id,
                     identity: source.identity,
                     source_partition: *source_partition,
                 };
-                let gauge = gauges.remove(&key).unwrap_or_else(|| Arc::new(Mutex::new(Gauge::new(now))));
-                board.feeds.insert(key, Arc::clone(&gauge));
-                let feed =
-                    Feed { links: Arc::clone(self), stream: Arc::clone(&stream), assigned: assigned.clone(), gauge };
+                let stats = gauges.remove(&key).unwrap_or_else(|| Arc::new(Mutex::new(FetcherStats::new(now))));
+                local_status.fetchers.insert(key, Arc::clone(&stats));
+                let fetcher = Fetcher {
+                    links: Arc::clone(self),
+                    stream: Arc::clone(&stream),
+                    assignment: assignment.clone(),
+                    stats,
+                };
                 // Most of these are never started, so the large future is made only by the task.
-                wanted.push((key, assigned, async move { Box::pin(feed.run()).await }));
+                wanted.push((key, assignment, async move { Box::pin(fetcher.run()).await }));
             }
         }
         wanted
@@ -89,7 +97,7 @@ impl Links {
     /// The feeds of a stream whose partitions are led here.
     fn assignments(&self, stream: &Stream, links: &[Arc<Link>]) -> Vec<Assignment> {
         let (generation, mut all) = (stream.stored.generation, Vec::new());
-        let mut add = |source: &StoredSource, job, targets: &mut dyn Iterator<Item = u32>| {
+        let mut add = |source: &StoredSource, mode, targets: &mut dyn Iterator<Item = u32>| {
             let link = links.iter().find(|link| link.stored.cluster_id == source.cluster_id);
             let source = Arc::new(StoredSource { targets: Vec::new(), ..source.clone() });
             all.extend(targets.zip(0..).filter_map(|(target, source_partition)| {
@@ -103,22 +111,22 @@ impl Links {
                     link,
                     source,
                     source_partition,
-                    job,
+                    mode,
                     source_changes: stream.stored.source_changes,
                 })
             }));
         };
         if let Some(source) = &stream.stored.mirrored {
-            let job = match stream.stored.handover {
-                Some(Handover::TakesOver(skipped)) => Job::Takeover { generation, skipped },
-                Some(Handover::SwitchesUntil(_)) => Job::Switch { generation },
-                Some(Handover::GivesUp(_)) | None => Job::Mirror,
+            let mode = match stream.stored.handover {
+                Some(Handover::TakesOver(skipped)) => FetcherMode::Takeover { generation, skipped },
+                Some(Handover::SwitchesUntil(_)) => FetcherMode::Switch { generation },
+                Some(Handover::GivesUp(_)) | None => FetcherMode::Mirror,
             };
-            add(source, job, &mut stream.agreed.numbered_partitions().map(|(id, _)| id.get()));
+            add(source, mode, &mut stream.agreed.numbered_partitions().map(|(id, _)| id.get()));
         }
-        let conflicts = Conflicts::named(&stream.stored.conflicts).unwrap_or(Conflicts::Latest);
+        let conflicts = ConflictPolicy::from_name(&stream.stored.conflicts).unwrap_or(ConflictPolicy::Latest);
         for source in &stream.stored.merged {
-            add(source, Job::Merge(conflicts), &mut source.targets.iter().copied());
+            add(source, FetcherMode::Merge(conflicts), &mut source.targets.iter().copied());
         }
         all
     }

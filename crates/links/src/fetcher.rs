@@ -2,10 +2,10 @@
 //! so an attempt may end anywhere.
 
 mod last_merged;
+mod local_writes;
 mod merge_check;
 mod merging;
 mod mirroring;
-mod rivals;
 mod takeover;
 
 use std::convert::Infallible;
@@ -22,18 +22,18 @@ use parking_lot::Mutex;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::board::Gauge;
-use crate::call::{Delivery, Slot};
-use crate::rules::conflicts::Conflicts;
+use crate::copy_call::{ReceivedPiece, Slot};
+use crate::local_status::FetcherStats;
+use crate::rules::conflicts::ConflictPolicy;
+use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::{Link, Stream, span};
-use crate::trouble::{PAUSED_IN_SOURCE, State, Trouble, waiting};
 use crate::{Links, UNPACKED_BYTES_MAX};
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const WAITING_PAUSE_MAX: Duration = Duration::from_secs(3);
-const STUCK_PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const WAITING_BACKOFF_MAX: Duration = Duration::from_secs(3);
+const STUCK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A source answers at once, but a slow link may have batches ahead of that.
-const OPENING_MAX: Duration = Duration::from_mins(1);
+const OPEN_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a round may hold up the other partitions of its call.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A round that waits for a replica keeps its room. So it gives up after this time.
@@ -42,7 +42,7 @@ const REDIRECTS_MAX: usize = 2;
 /// About the most bytes that one partition commits at once.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The most missed ranges that a partition remembers.
-const MISSED_MAX: usize = 16;
+const MISSED_RANGES_MAX: usize = 16;
 
 /// All that a feed is made from. If any of it changes, the feed begins anew.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,133 +52,134 @@ pub(crate) struct Assignment {
     pub(crate) link: Option<Arc<Link>>,
     pub(crate) source: Arc<StoredSource>,
     pub(crate) source_partition: u32,
-    pub(crate) job: Job,
+    pub(crate) mode: FetcherMode,
     /// It differs if the stream has taken publishers, or has had another source, since the last look.
     pub(crate) source_changes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Job {
+pub(crate) enum FetcherMode {
     Mirror,
     Switch { generation: u64 },
     Takeover { generation: u64, skipped: u64 },
-    Merge(Conflicts),
+    Merge(ConflictPolicy),
 }
 
-pub(crate) struct Feed {
+pub(crate) struct Fetcher {
     pub(crate) links: Arc<Links>,
     pub(crate) stream: Arc<Stream>,
-    pub(crate) assigned: Assignment,
-    pub(crate) gauge: Arc<Mutex<Gauge>>,
+    pub(crate) assignment: Assignment,
+    pub(crate) stats: Arc<Mutex<FetcherStats>>,
 }
 
 /// Pieces that have come together, and the room to unpack them.
 struct Round<'a> {
-    deliveries: Vec<Delivery>,
-    _room: Option<SemaphorePermit<'a>>,
+    pieces: Vec<ReceivedPiece>,
+    _permit: Option<SemaphorePermit<'a>>,
 }
 
-impl From<CopyStop> for Trouble {
+impl From<CopyStop> for CopyStatus {
     fn from(stop: CopyStop) -> Self {
-        let trouble = State::named(&stop.state).because(format_args!("{:.1024}", stop.detail));
-        if stop.detail == PAUSED_IN_SOURCE { trouble.caused_by_user() } else { trouble }
+        let status = State::from_name(&stop.state).because(format_args!("{:.1024}", stop.detail));
+        if stop.detail == PAUSED_IN_SOURCE { status.caused_by_user() } else { status }
     }
 }
 
-impl Feed {
+impl Fetcher {
     pub(crate) async fn run(self) {
-        let mut pause = PAUSE_MIN;
-        self.gauge.lock().on_new_feed();
+        let mut pause = BACKOFF_MIN;
+        self.stats.lock().on_new_fetcher();
         loop {
-            let (began, copied_bytes) = (Instant::now(), self.gauge.lock().copied_bytes);
-            let Err(trouble) = self.attempt().await;
+            let (began, copied_bytes) = (Instant::now(), self.stats.lock().copied_bytes);
+            let Err(status) = self.attempt().await;
             // `links accept` ends some states. They are checked often.
-            let pause_max = match trouble.state {
-                State::Switching => PAUSE_MIN,
-                State::Waiting | State::Missed | State::Clock | State::Parted => WAITING_PAUSE_MAX,
-                _ => STUCK_PAUSE_MAX,
+            let pause_max = match status.state {
+                State::Switching => BACKOFF_MIN,
+                State::Waiting | State::Missed | State::Clock | State::Parted => WAITING_BACKOFF_MAX,
+                _ => STUCK_BACKOFF_MAX,
             };
-            let has_worked = began.elapsed() > STUCK_PAUSE_MAX || self.gauge.lock().copied_bytes > copied_bytes;
-            pause = if has_worked { PAUSE_MIN } else { (pause * 2).min(pause_max) };
-            self.gauge.lock().on_trouble(trouble, self.links.here().now());
+            let has_worked = began.elapsed() > STUCK_BACKOFF_MAX || self.stats.lock().copied_bytes > copied_bytes;
+            pause = if has_worked { BACKOFF_MIN } else { (pause * 2).min(pause_max) };
+            self.stats.lock().on_stopped(status, self.links.local().now());
             // A takeover needs it, also on another leader.
-            let unreached_end = self.gauge.lock().end_to_note();
+            let unreached_end = self.stats.lock().end_to_save();
             if let Some(end) = unreached_end
-                && self.note(|feed| feed.source_end = end.get()).await.is_ok()
+                && self.update_progress(|feed| feed.source_end = end.get()).await.is_ok()
             {
-                self.gauge.lock().on_end_noted();
+                self.stats.lock().on_end_saved();
             }
             sleep(pause).await;
         }
     }
 
-    async fn attempt(&self) -> Result<Infallible, Trouble> {
-        let (here, agreed) = (self.links.here(), &self.stream.agreed);
+    async fn attempt(&self) -> Result<Infallible, CopyStatus> {
+        let (here, agreed) = (self.links.local(), &self.stream.agreed);
         if here.version() < self.stream.version {
             here.version_after(self.stream.version - 1).await;
         }
         let partition =
-            here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assigned.partition).cloned());
+            here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assignment.partition).cloned());
         if partition.is_some_and(|it| it.readonly || it.paused && !it.paused_itself) {
             let paused = State::Refused.because("the partition is paused or read-only here: end that with `streams`");
             return Err(paused.caused_by_user());
         }
-        let led = here.led(&agreed.name, agreed.id, self.assigned.partition);
+        let led = here.led(&agreed.name, agreed.id, self.assignment.partition);
         let led = led.map_err(|_| waiting("the partition has no leader here"))?;
-        match self.assigned.job {
-            Job::Mirror | Job::Switch { .. } => self.mirror(&led).await,
-            Job::Takeover { generation, skipped } => self.take_over(&led, generation, skipped).await,
-            Job::Merge(conflicts) => self.merge(&led, conflicts).await,
+        match self.assignment.mode {
+            FetcherMode::Mirror | FetcherMode::Switch { .. } => self.mirror(&led).await,
+            FetcherMode::Takeover { generation, skipped } => self.take_over(&led, generation, skipped).await,
+            FetcherMode::Merge(conflicts) => self.merge(&led, conflicts).await,
         }
     }
 
-    async fn append(&self, batches: Vec<CheckedBatch>) -> Result<Result<(), PublishError>, Trouble> {
+    async fn append(&self, batches: Vec<CheckedBatch>) -> Result<Result<(), PublishError>, CopyStatus> {
         let agreed = &self.stream.agreed;
-        let copier = self.links.here().copier(&agreed.name, agreed.id, self.assigned.partition).await?;
+        let copier = self.links.local().copier(&agreed.name, agreed.id, self.assignment.partition).await?;
         timeout(APPEND_TIMEOUT, copier.append(batches)).await.map_err(|_| not_stored("a replica does not confirm it"))
     }
 
-    fn notes(&self) -> StoredFeed {
-        let notes = self.links.notes(&self.stream, self.assigned.partition);
-        notes.feed(self.assigned.source.identity, self.assigned.source_partition).cloned().unwrap_or_default()
+    fn progress(&self) -> StoredFeed {
+        let notes = self.links.partition_state(&self.stream, self.assignment.partition);
+        notes.progress(self.assignment.source.identity, self.assignment.source_partition).cloned().unwrap_or_default()
     }
 
-    async fn note(&self, change: impl Fn(&mut StoredFeed)) -> Result<(), Trouble> {
-        let Assignment { partition, source, source_partition, .. } = &self.assigned;
-        let noted =
-            self.links.note(&self.stream, *partition, |it| change(it.feed_mut(source.identity, *source_partition)));
+    async fn update_progress(&self, change: impl Fn(&mut StoredFeed)) -> Result<(), CopyStatus> {
+        let Assignment { partition, source, source_partition, .. } = &self.assignment;
+        let noted = self.links.update_partition_state(&self.stream, *partition, |it| {
+            change(it.progress_mut(source.identity, *source_partition))
+        });
         Ok(noted.await?)
     }
 
-    fn link(&self) -> Result<&Link, Trouble> {
+    fn link(&self) -> Result<&Link, CopyStatus> {
         let removed = || State::Refused.because("there is no link to its source: run `links add`, or `links takeover`");
-        self.assigned.link.as_deref().ok_or_else(removed)
+        self.assignment.link.as_deref().ok_or_else(removed)
     }
 
     fn want(&self, next: Offset) -> CopyWant {
-        let Assignment { source, source_partition, job, .. } = &self.assigned;
+        let Assignment { source, source_partition, mode, .. } = &self.assignment;
         CopyWant {
             stream: source.stream.clone(),
             identity: source.identity,
             partition: *source_partition,
             next: next.get(),
-            is_merge: matches!(job, Job::Merge(_)),
-            from_start: next == Offset::ZERO && *source_partition < source.old_partitions && !self.notes().has_begun,
+            is_merge: matches!(mode, FetcherMode::Merge(_)),
+            from_start: next == Offset::ZERO && *source_partition < source.old_partitions && !self.progress().has_begun,
             ..CopyWant::default()
         }
     }
 
     /// Finds the leader in the source. Returns when that has agreed to the mark, with its first piece.
-    async fn open(&self, want: CopyWant) -> Result<(Slot, Delivery), CopyStop> {
+    async fn open(&self, want: CopyWant) -> Result<(Slot, ReceivedPiece), CopyStop> {
         let remote = self.links.remote(self.link()?);
-        let mut address = remote.server(self.gauge.lock().next_turn());
+        let mut address = remote.server(self.stats.lock().next_server_index());
         for _ in 0..=REDIRECTS_MAX {
             let mut slot = remote.want(&address, want.clone());
-            let first = timeout(OPENING_MAX, slot.next()).await;
+            let first = timeout(OPEN_TIMEOUT, slot.next()).await;
             let mut first = first.map_err(|_| waiting("the source does not answer for the partition"))??;
             match first.piece.stop.take() {
                 None => {
-                    self.gauge.lock().on_opened(&first.piece, &slot.life);
+                    self.stats.lock().on_opened(&first.piece, &slot.health);
                     return Ok((slot, first));
                 }
                 Some(stop) if stop.leader.is_empty() => return Err(stop),
@@ -188,26 +189,30 @@ impl Feed {
         Err(waiting("the servers of the source name different leaders").into())
     }
 
-    async fn round(&self, first: Delivery, slot: &mut Slot) -> Result<Round<'_>, Trouble> {
-        let (mut bytes, mut deliveries) = (first.bytes(), vec![first]);
+    async fn round(&self, first: ReceivedPiece, slot: &mut Slot) -> Result<Round<'_>, CopyStatus> {
+        let (mut bytes, mut pieces) = (first.bytes(), vec![first]);
         while bytes < ROUND_BYTES_MAX
-            && let Some(more) = slot.at_hand()
+            && let Some(more) = slot.try_next()
         {
             bytes += more.bytes();
-            deliveries.push(more);
+            pieces.push(more);
         }
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
         let room = timeout(APPEND_TIMEOUT, self.links.unpacked.acquire_many(room)).await;
-        let _room = room.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
-        deliveries.iter_mut().for_each(Delivery::release);
-        let last = deliveries.iter().rfind(|it| it.piece.stop.is_none());
-        last.inspect(|last| self.gauge.lock().source_end = Offset::new(last.piece.end));
-        Ok(Round { deliveries, _room })
+        let _permit = room.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
+        pieces.iter_mut().for_each(ReceivedPiece::release);
+        let last = pieces.iter().rfind(|it| it.piece.stop.is_none());
+        last.inspect(|last| self.stats.lock().source_end = Offset::new(last.piece.end));
+        Ok(Round { pieces, _permit })
     }
 
     /// Waits until a round is stored. The pieces behind it take the credit of the whole call. So a slow round gives up
     /// its slot, and the next attempt asks for them again.
-    async fn keeping(&self, slot: Slot, storing: impl Future<Output = Result<(), Trouble>>) -> Result<Slot, Trouble> {
+    async fn wait_until_stored(
+        &self,
+        slot: Slot,
+        storing: impl Future<Output = Result<(), CopyStatus>>,
+    ) -> Result<Slot, CopyStatus> {
         let slow = || match self.schema_check() {
             Some(_) => waiting("the last messages wait for their schema check, or to be stored here").caused_by_user(),
             None => waiting("the last messages wait for the clock, the disk or a replica here"),
@@ -218,15 +223,15 @@ impl Feed {
                 return stored.and_then(|()| slot.ok_or_else(slow));
             }
             if slot.take_if(|slot| slot.holds_credit()).is_some() {
-                self.gauge.lock().on_trouble(slow(), self.links.here().now());
+                self.stats.lock().on_stopped(slow(), self.links.local().now());
             }
         }
     }
 
     /// The present ones. A feed outlasts their changes.
     fn settings(&self) -> StreamSettings {
-        let (here, first) = (self.links.here(), &self.stream.agreed);
-        here.applied(
+        let (here, first) = (self.links.local(), &self.stream.agreed);
+        here.effective_settings(
             &here.state(|it| it.streams().get(first.name.as_str()).cloned()).as_ref().unwrap_or(first).overrides,
         )
     }
@@ -237,49 +242,49 @@ impl Feed {
     }
 
     /// Records that the source has lost these offsets. Fails if the copy has to wait for `links accept`.
-    async fn miss(&self, offsets: &Range<Offset>) -> Result<(), Trouble> {
-        let (notes, missed) = (self.notes(), State::Missed.name());
-        let lost = span(self.assigned.partition, offsets);
+    async fn record_missed(&self, offsets: &Range<Offset>) -> Result<(), CopyStatus> {
+        let (notes, missed) = (self.progress(), State::Missed.name());
+        let lost = span(self.assignment.partition, offsets);
         if notes.missed.contains(&lost) {
             return Ok(());
         }
-        let stops = self.assigned.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
+        let stops = self.assignment.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
         if stops && notes.accepted != missed {
-            self.note(|feed| missed.clone_into(&mut feed.objection)).await?;
+            self.update_progress(|feed| missed.clone_into(&mut feed.objection)).await?;
             return Err(State::Missed.because(format_args!(
                 "the source has lost offsets {} to {}",
                 lost.start,
                 lost.end - 1
             )));
         }
-        self.note(|feed| {
-            feed.missed.drain(..feed.missed.len().saturating_sub(MISSED_MAX - 1));
+        self.update_progress(|feed| {
+            feed.missed.drain(..feed.missed.len().saturating_sub(MISSED_RANGES_MAX - 1));
             feed.missed.push(lost);
             (feed.objection, feed.accepted) = (if stops { String::new() } else { missed.to_owned() }, String::new());
         })
         .await?;
-        self.gauge.lock().missed_offsets += lost.end - lost.start;
+        self.stats.lock().missed_offsets += lost.end - lost.start;
         Ok(())
     }
 
     /// Tells the gauge that all of a piece is stored.
-    fn on_stored(&self, delivery: &Delivery, batches: &[Batch]) {
+    fn on_stored(&self, received: &ReceivedPiece, batches: &[Batch]) {
         let time = batches.last().map(|batch| batch.header().latest_time());
-        self.gauge.lock().on_piece(&delivery.piece, delivery.bytes() as u64, time, self.links.here().now());
+        self.stats.lock().on_piece(&received.piece, received.bytes() as u64, time, self.links.local().now());
     }
 }
 
 /// The batches of a piece that begins at `next`, if this cluster can store them.
-fn batches_of(delivery: &Delivery, next: Offset, bytes_max: usize) -> Result<Vec<Batch>, Trouble> {
-    if let Some(stop) = &delivery.piece.stop {
+fn verified_batches(received: &ReceivedPiece, next: Offset, bytes_max: usize) -> Result<Vec<Batch>, CopyStatus> {
+    if let Some(stop) = &received.piece.stop {
         return Err(stop.clone().into());
     }
-    let (batches, mut end) = (delivery.batches()?, next);
+    let (batches, mut end) = (received.batches()?, next);
     let is_joined =
         batches.iter().all(|it| std::mem::replace(&mut end, it.header().end_offset()) == it.header().base_offset);
     let ends_right =
-        if batches.is_empty() { delivery.piece.next >= next.get() } else { delivery.piece.next == end.get() };
-    if delivery.piece.start != next.get() || !is_joined || !ends_right {
+        if batches.is_empty() { received.piece.next >= next.get() } else { received.piece.next == end.get() };
+    if received.piece.start != next.get() || !is_joined || !ends_right {
         return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
     }
     let mut large = batches
@@ -301,7 +306,7 @@ fn batches_of(delivery: &Delivery, next: Offset, bytes_max: usize) -> Result<Vec
 }
 
 /// The end of the log, once all of it is committed and decided.
-async fn settled_end(led: &LedPartition) -> Result<Offset, Trouble> {
+async fn stable_end(led: &LedPartition) -> Result<Offset, CopyStatus> {
     loop {
         let (changed, end) = (pin!(led.changed()), led.status().log_end);
         if !led.is_still_led() {
@@ -310,15 +315,15 @@ async fn settled_end(led: &LedPartition) -> Result<Offset, Trouble> {
         if led.has_caught_up() && led.readable_end() >= end {
             return Ok(end);
         }
-        let waited = timeout(WAITING_PAUSE_MAX, changed).await;
+        let waited = timeout(WAITING_BACKOFF_MAX, changed).await;
         waited.map_err(|_| waiting("the partition waits for a replica here, or for the end of a transaction"))?;
     }
 }
 
-fn not_stored(error: impl std::fmt::Display) -> Trouble {
+fn not_stored(error: impl std::fmt::Display) -> CopyStatus {
     waiting(format_args!("this cluster cannot store the copy now: {error}"))
 }
 
-fn unusable(error: impl std::fmt::Display) -> Trouble {
+fn invalid_batch(error: impl std::fmt::Display) -> CopyStatus {
     State::Refused.because(format_args!("a batch of the source cannot be stored: {error}"))
 }

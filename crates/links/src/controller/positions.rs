@@ -13,13 +13,13 @@ use liftbridge_types::{Offset, PartitionId, StreamId, matches_name};
 use prost::Message;
 use tokio::time::Instant;
 
-use super::{Findings, Steward};
+use super::{LinkController, StatusEntries};
 use crate::Links;
-use crate::rules::positions::{Offsets, capped, changed, terms};
+use crate::rules::positions::{Offsets, capped, changed, copy_mode};
 use crate::rules::roles::OWN_GROUPS_MAX;
 use crate::source::{group_name, kind_name, positions_from_wire};
+use crate::state::CopyStatus;
 use crate::stored::Stream;
-use crate::trouble::Trouble;
 
 const INTERVAL: Duration = Duration::from_millis(900);
 /// Each position of a queue is a change of the metadata.
@@ -29,20 +29,20 @@ type Logs = BTreeMap<(StreamId, PartitionId), Range<Offset>>;
 
 /// What a steward remembers between its rounds.
 #[derive(Default)]
-pub(super) struct Copied {
+pub(super) struct PositionSync {
     request: PositionsRequest,
     theirs: Vec<Positions>,
     own: Vec<Positions>,
     /// Whether all of theirs are stored as they are.
-    is_settled: bool,
+    is_synced: bool,
     at: Option<Instant>,
     queues_at: Option<Instant>,
     /// The groups that have members here, by stream.
-    busy: BTreeSet<(String, String)>,
+    active_groups: BTreeSet<(String, String)>,
 }
 
 /// The positions of one mirror in one round.
-struct Mirror<'a> {
+struct MirrorPositions<'a> {
     stream: &'a Stream,
     source: &'a str,
     own: Vec<&'a Positions>,
@@ -54,24 +54,24 @@ fn label(positions: &Positions) -> String {
     format!("{}/{}", kind_name(positions.kind), positions.name)
 }
 
-impl Steward {
+impl LinkController {
     /// `is_last` says that a switch ends after this.
     pub(super) async fn copy_positions(
         &mut self,
         streams: &[Stream],
         is_last: bool,
-        findings: &mut Findings,
-    ) -> Result<(), Trouble> {
+        entries: &mut StatusEntries,
+    ) -> Result<(), CopyStatus> {
         let is_due = is_last || self.positions.at.is_none_or(|at| at.elapsed() >= INTERVAL);
         let outcome = if is_due { self.copy_changed(streams, is_last).await } else { Ok(()) };
-        for (stream, group) in &self.positions.busy {
-            findings.of(stream).notes.push(format!("`{group}` has members here, so its position is not copied"));
+        for (stream, group) in &self.positions.active_groups {
+            entries.of(stream).notes.push(format!("`{group}` has members here, so its position is not copied"));
         }
         outcome
     }
 
     /// Notes the groups that work in a mirror. Operators see them, and the source learns of them when it is demoted.
-    async fn note_own_groups(&self, stream: &Stream, own: &[&Positions]) -> Result<(), Trouble> {
+    async fn save_own_groups(&self, stream: &Stream, own: &[&Positions]) -> Result<(), CopyStatus> {
         let groups = Vec::from_iter(own.iter().filter(|it| it.is_own).map(|it| label(it)).take(OWN_GROUPS_MAX));
         let noted = self.links.change_stream(stream.name(), |it| {
             if it.stored.was_source {
@@ -84,7 +84,7 @@ impl Steward {
         Ok(noted.await.map(drop)?)
     }
 
-    async fn copy_changed(&mut self, streams: &[Stream], is_last: bool) -> Result<(), Trouble> {
+    async fn copy_changed(&mut self, streams: &[Stream], is_last: bool) -> Result<(), CopyStatus> {
         let cluster_id = self.links.broker.cluster_id();
         let has_newer = |own: &Stream, source_cluster: &str| match own.stored.handover {
             Some(Handover::SwitchesUntil(_)) => true,
@@ -98,7 +98,7 @@ impl Steward {
 
         let names = Vec::from_iter(mirrors.iter().map(|(_, source)| source.clone()));
         if names != self.positions.request.streams {
-            (self.positions.request, self.positions.busy) =
+            (self.positions.request, self.positions.active_groups) =
                 (PositionsRequest { streams: names, known_digest: None }, BTreeSet::new());
         }
         if mirrors.is_empty() {
@@ -108,34 +108,37 @@ impl Steward {
         let answer = self.remote.ask(|it| it.positions(request)).await?;
         let own = self.links.all_positions(&mirrors.iter().map(|(own, _)| own.name().to_owned()).collect()).await?;
         let copied = &mut self.positions;
-        copied.is_settled &= std::mem::replace(&mut copied.own, own) == copied.own;
+        copied.is_synced &= std::mem::replace(&mut copied.own, own) == copied.own;
         if copied.request.known_digest.replace(answer.digest) != Some(answer.digest) {
-            (copied.theirs, copied.is_settled) =
+            (copied.theirs, copied.is_synced) =
                 (answer.groups.into_iter().filter_map(positions_from_wire).collect(), false);
         }
-        if !copied.is_settled {
-            self.store_all(&mirrors, is_last).await.inspect_err(|_| self.positions.is_settled = false)?;
+        if !copied.is_synced {
+            self.store_all(&mirrors, is_last).await.inspect_err(|_| self.positions.is_synced = false)?;
         }
         self.positions.at = Some(Instant::now());
         Ok(())
     }
 
-    async fn store_all(&mut self, mirrors: &[(&Stream, String)], is_last: bool) -> Result<(), Trouble> {
+    async fn store_all(&mut self, mirrors: &[(&Stream, String)], is_last: bool) -> Result<(), CopyStatus> {
         let own = self.positions.own.clone();
         let read = mirrors.iter().filter(|(_, source)| self.positions.theirs.iter().any(|it| it.stream == *source));
-        let partitions = self.links.partitions_in_step(read.map(|(own, _)| *own).collect(), is_last).await;
-        let logs = BTreeMap::from_iter(self.links.here().committed(partitions).await);
+        let partitions = self.links.in_sync_partitions(read.map(|(own, _)| *own).collect(), is_last).await;
+        let logs = BTreeMap::from_iter(self.links.local().committed(partitions).await);
         let takes_queues = is_last || self.positions.queues_at.is_none_or(|at| at.elapsed() > QUEUE_INTERVAL);
-        (self.positions.is_settled, self.positions.busy) = (true, BTreeSet::new());
+        (self.positions.is_synced, self.positions.active_groups) = (true, BTreeSet::new());
         for (stream, source) in mirrors {
             let own = Vec::from_iter(own.iter().filter(|it| it.stream == stream.name()));
-            self.note_own_groups(stream, &own).await?;
-            self.store(Mirror { stream, source, own, logs: &logs, takes_queues }).await?;
+            self.save_own_groups(stream, &own).await?;
+            self.store(MirrorPositions { stream, source, own, logs: &logs, takes_queues }).await?;
         }
         Ok(())
     }
 
-    async fn store(&mut self, Mirror { stream, source, own, logs, takes_queues }: Mirror<'_>) -> Result<(), Trouble> {
+    async fn store(
+        &mut self,
+        MirrorPositions { stream, source, own, logs, takes_queues }: MirrorPositions<'_>,
+    ) -> Result<(), CopyStatus> {
         let (links, copied, stored) = (&self.links, &mut self.positions, &stream.stored);
         let groups = stored.mirrored.iter().flat_map(|it| &it.options).flat_map(|it| &it.groups);
         let is_chosen = |it: &Positions| {
@@ -145,17 +148,17 @@ impl Steward {
         for theirs in copied.theirs.iter().filter(|it| it.stream == source && is_chosen(it)) {
             let (own, is_queue) = (own.get(&(theirs.kind, &theirs.name)).copied(), theirs.kind == PositionKind::Queue);
             let may_have_moved = stored.was_source && !stored.own_groups.contains(&label(theirs));
-            let Some(terms) = terms(theirs, own, may_have_moved) else { continue };
+            let Some(terms) = copy_mode(theirs, own, may_have_moved) else { continue };
             if own.is_some_and(|it| it.has_members) {
-                copied.busy.insert((stream.name().to_owned(), label(theirs)));
+                copied.active_groups.insert((stream.name().to_owned(), label(theirs)));
                 continue;
             }
-            let offsets = capped_here(links, stream, theirs, logs).await;
-            copied.is_settled &= offsets == theirs.offsets;
+            let offsets = capped_to_local_logs(links, stream, theirs, logs).await;
+            copied.is_synced &= offsets == theirs.offsets;
             if is_queue && (!takes_queues || offsets.len() < theirs.offsets.len()) {
-                copied.is_settled = false;
+                copied.is_synced = false;
             } else if let Some(changed) = changed(Positions { offsets, ..theirs.clone() }, own) {
-                links.here().store_positions(&self.link.name, &stream.agreed, &changed, terms).await?;
+                links.local().store_positions(&self.link.name, &stream.agreed, &changed, terms).await?;
                 copied.queues_at = if is_queue { Some(Instant::now()) } else { copied.queues_at };
             }
         }
@@ -165,10 +168,10 @@ impl Steward {
 
 impl Links {
     /// Those whose feeds agree with the source now. In a log that has parted, its offsets would mean other messages.
-    async fn partitions_in_step(&self, mirrors: Vec<&Stream>, is_last: bool) -> BTreeSet<(StreamId, PartitionId)> {
+    async fn in_sync_partitions(&self, mirrors: Vec<&Stream>, is_last: bool) -> BTreeSet<(StreamId, PartitionId)> {
         let leaders = mirrors.iter().flat_map(|it| &it.agreed.partitions).filter_map(|it| it.leader.clone()).collect();
         let question = LinkQuestion { mirrors: mirrors.iter().map(|it| it.agreed.id.get()).collect(), positions: None };
-        let answers = self.here().ask(&leaders, question.encode_to_vec().into()).await;
+        let answers = self.local().ask(&leaders, question.encode_to_vec().into()).await;
         let found = answers.into_iter().filter_map(|it| LinkAnswer::decode(it?).ok()).flat_map(|it| it.in_step);
         let found = found.filter_map(|it| Some((StreamId::new(it.stream_id), PartitionId::new(it.partition)?)));
         // All partitions of a switch that is ready have agreed with the source's last offsets.
@@ -178,7 +181,7 @@ impl Links {
 }
 
 /// `logs` end at their last messages. Kafka's groups and queues also pass the empty offsets behind those.
-async fn capped_here(links: &Links, stream: &Stream, theirs: &Positions, logs: &Logs) -> Offsets {
+async fn capped_to_local_logs(links: &Links, stream: &Stream, theirs: &Positions, logs: &Logs) -> Offsets {
     let mut own = BTreeMap::new();
     for (partition, offset) in theirs.offsets.iter().filter_map(|(id, offset)| Some((PartitionId::new(*id)?, *offset)))
     {
@@ -186,7 +189,7 @@ async fn capped_here(links: &Links, stream: &Stream, theirs: &Positions, logs: &
         if theirs.kind != PositionKind::Cursor && offset > kafka_offset(log.end) {
             let (stream, stream_id) = (stream.agreed.name.clone(), stream.agreed.id);
             let (start, isolation, goal) = (StartPosition::NewOnly, Isolation::ReadCommitted, FetchGoal::Position);
-            let found = links.here().fetch(Fetch { stream, stream_id, partition, start, isolation, goal }).await;
+            let found = links.local().fetch(Fetch { stream, stream_id, partition, start, isolation, goal }).await;
             log.end = found.map_or(log.end, |it| it.high_watermark.max(log.end));
         }
         own.insert(partition.get(), log);

@@ -7,8 +7,8 @@ use liftbridge_commitlog::Batch;
 use liftbridge_types::{Message, Offset};
 use tokio::time::Instant;
 
-use super::{Feed, Job, not_stored, unusable};
-use crate::trouble::{State, Trouble, waiting};
+use super::{Fetcher, FetcherMode, invalid_batch, not_stored};
+use crate::state::{CopyStatus, State, waiting};
 
 /// A round holds memory that all links share. So its check begins no further batch after this time.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(2);
@@ -16,34 +16,34 @@ const ROUND_TIME_MAX: Duration = Duration::from_secs(2);
 const BATCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A check that has ended before the last message.
-pub(super) struct Unfinished {
+pub(super) struct IncompleteCheck {
     /// The messages before this offset of the source may be stored.
     pub(super) passed_to: Offset,
-    pub(super) trouble: Trouble,
+    pub(super) status: CopyStatus,
 }
 
-impl Feed {
+impl Fetcher {
     /// `None` for a mirror, and for a merge without a check.
     pub(super) fn schema_check(&self) -> Option<Intake> {
-        let is_ignored = self.assigned.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
-        if is_ignored || !matches!(self.assigned.job, Job::Merge(_)) {
+        let is_ignored = self.assignment.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
+        if is_ignored || !matches!(self.assignment.mode, FetcherMode::Merge(_)) {
             return None;
         }
-        self.links.here().schema_check(&self.assigned.link.as_ref()?.name, self.stream.agreed.id)
+        self.links.local().schema_check(&self.assignment.link.as_ref()?.name, self.stream.agreed.id)
     }
 
     /// Checks batches that follow each other without a gap.
-    pub(super) async fn check_merged(&self, mut intake: Intake, batches: &[Batch]) -> Result<(), Unfinished> {
+    pub(super) async fn check_merged(&self, mut intake: Intake, batches: &[Batch]) -> Result<(), IncompleteCheck> {
         let began = Instant::now();
-        let now = self.links.here().now();
+        let now = self.links.local().now();
         for batch in batches {
             let start = batch.header().base_offset;
             if began.elapsed() > ROUND_TIME_MAX {
                 return Err(too_slow(start));
             }
-            let refused = |trouble| Unfinished { passed_to: start, trouble };
+            let refused = |status| IncompleteCheck { passed_to: start, status };
             for record in batch.records() {
-                let record = record.map_err(|error| refused(unusable(error)))?;
+                let record = record.map_err(|error| refused(invalid_batch(error)))?;
                 if began.elapsed() > BATCH_TIME_MAX {
                     return Err(too_slow(record.offset));
                 }
@@ -58,18 +58,18 @@ impl Feed {
         Ok(())
     }
 
-    fn failed_check(&self, offset: Offset, error: PublishError) -> Trouble {
+    fn failed_check(&self, offset: Offset, error: PublishError) -> CopyStatus {
         let PublishError::Schema { reason } = error else { return not_stored(error) };
         let refused = State::Refused.because(format_args!(
             "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
              repeat `links merge` with all its options and `--ignore-schemas`",
-            self.assigned.source_partition
+            self.assignment.source_partition
         ));
         refused.caused_by_user()
     }
 }
 
-fn too_slow(passed_to: Offset) -> Unfinished {
-    let trouble = waiting("the schema check here is slow, so the merge takes turns with other copies");
-    Unfinished { passed_to, trouble: trouble.caused_by_user() }
+fn too_slow(passed_to: Offset) -> IncompleteCheck {
+    let status = waiting("the schema check here is slow, so the merge takes turns with other copies");
+    IncompleteCheck { passed_to, status: status.caused_by_user() }
 }

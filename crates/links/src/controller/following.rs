@@ -6,19 +6,19 @@ use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{SettingOverrides, matches_name};
 
-use super::Steward;
-use super::adopting::Chosen;
-use crate::rules::conflicts::Conflicts;
+use super::LinkController;
+use super::adopting::MatchedStream;
+use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::settings;
+use crate::state::{CopyStatus, State};
 use crate::stored::Stream;
-use crate::trouble::{State, Trouble};
 
 /// The most partitions of one source that a merge takes.
 const SOURCE_PARTITIONS_MAX: u32 = 100_000;
 
-impl Steward {
+impl LinkController {
     /// Returns what has failed, by the names of the streams here.
-    pub(super) async fn follow(&self, streams: &[Stream]) -> Vec<(String, Trouble)> {
+    pub(super) async fn follow(&self, streams: &[Stream]) -> Vec<(String, CopyStatus)> {
         let mut outcomes = self.adopt().await;
         for stream in streams {
             let outcome = match self.source_of(stream) {
@@ -28,31 +28,35 @@ impl Steward {
             outcomes.push((stream.name().to_owned(), outcome));
         }
         // These refusals are about the name or the settings of one stream, which its users choose.
-        let judged =
-            |trouble: Trouble| if trouble.state == State::Refused { trouble.caused_by_user() } else { trouble };
+        let judged = |status: CopyStatus| if status.state == State::Refused { status.caused_by_user() } else { status };
         outcomes.into_iter().filter_map(|(name, outcome)| Some((name, judged(outcome.err()?)))).collect()
     }
 
     /// Takes the new streams of the source.
-    async fn adopt(&self) -> Vec<(String, Result<(), Trouble>)> {
+    async fn adopt(&self) -> Vec<(String, Result<(), CopyStatus>)> {
         let (links, stored, mut outcomes) = (&self.links, &self.link.stored, Vec::new());
         let mut identities = links.identities();
         for stream in self.source.streams.iter().filter(|it| it.name != SCHEMAS.name) {
-            let choose =
-                |patterns| chosen_by(patterns, stream).map(|options| Chosen { cluster: &self.source, stream, options });
-            if let Some(chosen) = choose(&stored.merges) {
-                let name = chosen.name_here();
+            let choose = |patterns| {
+                matching_pattern(patterns, stream).map(|options| MatchedStream {
+                    cluster: &self.source,
+                    stream,
+                    options,
+                })
+            };
+            if let Some(matched) = choose(&stored.merges) {
+                let name = matched.local_name();
                 let is_merged = |own: Stream| own.sources_in(&stored.cluster_id).any(|it| it.stream == stream.name);
                 if !links.stream(&name).is_some_and(is_merged) {
-                    outcomes.push((name.clone(), links.add_merge(&name, chosen).await.map_err(Trouble::from)));
+                    outcomes.push((name.clone(), links.add_merge(&name, matched).await.map_err(CopyStatus::from)));
                 }
-            } else if let Some(chosen) = choose(&stored.mirrors)
+            } else if let Some(matched) = choose(&stored.mirrors)
                 && stream.source_cluster != links.broker.cluster_id()
                 && identities.insert(stream.identity)
             {
-                let name = chosen.name_here();
+                let name = matched.local_name();
                 let outcome = match links.stream(&name) {
-                    None => links.create_mirror(&name, chosen).await.map_err(Trouble::from),
+                    None => links.create_mirror(&name, matched).await.map_err(CopyStatus::from),
                     // A mirror whose source was created again says so by itself.
                     Some(own) if own.sources_in(&stored.cluster_id).next().is_some() => Ok(()),
                     Some(_) => {
@@ -65,7 +69,7 @@ impl Steward {
         outcomes
     }
 
-    async fn follow_mirror(&self, own: &Stream, source: &SourceStream) -> Result<(), Trouble> {
+    async fn follow_mirror(&self, own: &Stream, source: &SourceStream) -> Result<(), CopyStatus> {
         let (links, agreed) = (&self.links, &own.agreed);
         if source.source_cluster == links.broker.cluster_id() {
             return if own.stored.handover.is_some() {
@@ -76,18 +80,18 @@ impl Steward {
         }
         if source.partitions as usize > agreed.partitions.len() {
             let command = AddPartitions { name: agreed.name.clone(), partitions: source.partitions };
-            links.here().commit(Command::AddPartitions(command)).await?;
+            links.local().commit(Command::AddPartitions(command)).await?;
         }
         let mut options = own.stored.mirrored.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
         // Otherwise the short retention of a mirror would empty its former source after a switch.
         if own.stored.was_source {
             options.own_settings.extend(own.stored.own_settings.iter().chain(&source.own_settings).cloned());
         }
-        let chosen = Chosen { cluster: &self.source, stream: source, options: &options };
-        let (theirs, old_name) = (chosen.settings()?, (own.name() != source.name).then_some(source.name.as_str()));
-        let mut changes = settings::followed(&theirs, &agreed.overrides, &options, old_name);
+        let matched = MatchedStream { cluster: &self.source, stream: source, options: &options };
+        let (theirs, old_name) = (matched.settings()?, (own.name() != source.name).then_some(source.name.as_str()));
+        let mut changes = settings::changes_to_follow(&theirs, &agreed.overrides, &options, old_name);
         let [before, after] =
-            [&agreed.overrides, &agreed.overrides.changed_by(&changes)].map(|it| links.here().applied(it));
+            [&agreed.overrides, &agreed.overrides.changed_by(&changes)].map(|it| links.local().effective_settings(it));
         if own.name() == SCHEMAS.name || before == after {
             changes = SettingOverrides::default();
         }
@@ -99,21 +103,21 @@ impl Steward {
             links.put_stream(&changed, changes).await?;
         }
         // A former source has had these messages all along.
-        Ok(if own.stored.was_source { Ok(()) } else { links.check_schemas(&theirs, chosen) }?)
+        Ok(if own.stored.was_source { Ok(()) } else { links.check_schemas(&theirs, matched) }?)
     }
 
     /// Gives each new partition of a source its place here. That never changes, because the position is in its log.
-    async fn follow_merges(&self, own: &Stream) -> Result<(), Trouble> {
+    async fn follow_merges(&self, own: &Stream) -> Result<(), CopyStatus> {
         let changed = self.links.change_stream(own.name(), |own| {
             let (count, rule) =
                 (u32::try_from(own.agreed.partitions.len()).unwrap_or(u32::MAX).max(1), &own.stored.conflicts);
-            let is_compacted = self.links.here().applied(&own.agreed.overrides).compact_enabled;
+            let is_compacted = self.links.local().effective_settings(&own.agreed.overrides).compact_enabled;
             for merged in own.stored.merged.iter_mut().filter(|it| it.cluster_id == self.link.stored.cluster_id) {
                 let Some(source) = self.described(&merged.stream).filter(|it| it.identity == merged.identity) else {
                     continue;
                 };
                 merged.obstacle = obstacle(source, rule, count, is_compacted).unwrap_or_default();
-                place_partitions(merged, source, count);
+                assign_partitions(merged, source, count);
             }
             Ok::<_, LinkError>(())
         });
@@ -122,13 +126,13 @@ impl Steward {
 }
 
 /// A name goes before a pattern. No pattern takes the conflicts of a merge: each cluster has its own.
-pub(crate) fn chosen_by<'a>(patterns: &'a [LinkPattern], stream: &SourceStream) -> Option<&'a LinkPattern> {
+pub(crate) fn matching_pattern<'a>(patterns: &'a [LinkPattern], stream: &SourceStream) -> Option<&'a LinkPattern> {
     let fits = |it: &&LinkPattern| matches_name(&it.pattern, &stream.name) && !stream.name.ends_with(".conflicts");
     patterns.iter().find(|it| it.pattern == stream.name).or_else(|| patterns.iter().find(fits))
 }
 
 fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bool) -> Option<String> {
-    let keeps_all = rule == Conflicts::All.name();
+    let keeps_all = rule == ConflictPolicy::All.name();
     if !source.conflicts.is_empty() && source.conflicts != rule {
         return Some(format!(
             "`--conflicts` is `{:.16}` there and `{rule}` here: give both the same rule",
@@ -143,7 +147,7 @@ fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bo
     })
 }
 
-fn place_partitions(merged: &mut StoredSource, source: &SourceStream, count: u32) {
+fn assign_partitions(merged: &mut StoredSource, source: &SourceStream, count: u32) {
     if merged.obstacle.is_empty() {
         let new = (0..source.partitions.min(SOURCE_PARTITIONS_MAX)).skip(merged.targets.len());
         merged.targets.extend(new.map(|partition| partition % count));

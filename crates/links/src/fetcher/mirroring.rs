@@ -9,28 +9,28 @@ use liftbridge_metadata_raft::{Command, PartitionName, TrimPartition};
 use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
 use liftbridge_types::{Offset, Timestamp};
 
-use super::{Feed, Job, batches_of, not_stored, settled_end, unusable};
-use crate::call::{Delivery, Slot};
-use crate::own_log::mark_before;
+use super::{Fetcher, FetcherMode, invalid_batch, not_stored, stable_end, verified_batches};
+use crate::copy_call::{ReceivedPiece, Slot};
+use crate::local_log::mark_before;
 use crate::rules::gaps;
-use crate::stored::{Notes, span};
-use crate::trouble::{State, Trouble, waiting};
+use crate::state::{CopyStatus, State, waiting};
+use crate::stored::{PartitionState, span};
 
 /// The most offsets of one empty batch.
 const GAP_OFFSETS_MAX: u32 = 1 << 30;
 
-impl Feed {
-    pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, Trouble> {
-        let mut end = settled_end(led).await?;
-        self.gauge.lock().recall(end..Offset::new(self.notes().source_end));
+impl Fetcher {
+    pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, CopyStatus> {
+        let mut end = stable_end(led).await?;
+        self.stats.lock().restore_lag(end..Offset::new(self.progress().source_end));
         let (mut slot, mut first) = self.open_at(led, end).await?;
         if end == Offset::ZERO {
             end = Offset::new(first.piece.start);
         }
         loop {
             let round = self.round(first, &mut slot).await?;
-            slot = self.keeping(slot, self.mirror_round(led, &round.deliveries, &mut end)).await?;
-            if let (Job::Switch { generation }, Some(last)) = (self.assigned.job, round.deliveries.last()) {
+            slot = self.wait_until_stored(slot, self.mirror_round(led, &round.pieces, &mut end)).await?;
+            if let (FetcherMode::Switch { generation }, Some(last)) = (self.assignment.mode, round.pieces.last()) {
                 self.check_switch(&last.piece, generation).await?;
             }
             drop(round);
@@ -38,37 +38,44 @@ impl Feed {
         }
     }
 
-    async fn mirror_round(&self, led: &LedPartition, deliveries: &[Delivery], end: &mut Offset) -> Result<(), Trouble> {
+    async fn mirror_round(
+        &self,
+        led: &LedPartition,
+        pieces: &[ReceivedPiece],
+        end: &mut Offset,
+    ) -> Result<(), CopyStatus> {
         let (mut pending, bytes_max) = (Vec::new(), self.message_bytes_max());
-        for delivery in deliveries {
-            let (batches, next) = (batches_of(delivery, *end, bytes_max)?, Offset::new(delivery.piece.next));
-            self.note_gaps(&delivery.piece).await?;
+        for received in pieces {
+            let (batches, next) = (verified_batches(received, *end, bytes_max)?, Offset::new(received.piece.next));
+            self.save_gaps(&received.piece).await?;
             if batches.is_empty() && next > *end {
                 self.store(&mut pending).await?;
-                self.pass_lost(led, *end..next).await?;
+                self.skip_lost(led, *end..next).await?;
             }
-            pending.push((delivery, batches));
+            pending.push((received, batches));
             *end = next;
         }
         self.store(&mut pending).await
     }
 
     /// Finds the place in the source at which this log goes on.
-    async fn open_at(&self, led: &LedPartition, end: Offset) -> Result<(Slot, Delivery), Trouble> {
-        let (partition, want) = (self.assigned.partition, self.want(end));
-        let (notes, is_first_contact) = (self.links.notes(&self.stream, partition), want.from_start);
+    async fn open_at(&self, led: &LedPartition, end: Offset) -> Result<(Slot, ReceivedPiece), CopyStatus> {
+        let (partition, want) = (self.assignment.partition, self.want(end));
+        let (notes, is_first_contact) = (self.links.partition_state(&self.stream, partition), want.from_start);
         let (own, is_adopted) = (gaps::before(&notes.gaps, end), self.stream.stored.is_adopted);
         let gaps = (!is_adopted || notes.stored.knows_gaps).then(|| Gaps { gaps: own.clone() });
-        let (slot, first) =
-            match self.open(CopyWant { mark: self.mark_for_source(led, end).await?, gaps, ..want }).await {
-                Err(stop) if State::named(&stop.state) == State::Parted => self.rejoin(led, end, &own, stop).await?,
-                opened => opened?,
-            };
-        let agree = |it: &mut Notes| {
+        let (slot, first) = match self
+            .open(CopyWant { mark: self.mark_for_source(led, end).await?, gaps, ..want })
+            .await
+        {
+            Err(stop) if State::from_name(&stop.state) == State::Parted => self.rejoin(led, end, &own, stop).await?,
+            opened => opened?,
+        };
+        let agree = |it: &mut PartitionState| {
             (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
             it.stored.compared_after = self.stream.stored.source_changes;
         };
-        self.links.note(&self.stream, partition, agree).await?;
+        self.links.update_partition_state(&self.stream, partition, agree).await?;
         if is_first_contact {
             self.begin_at(Offset::new(first.piece.start)).await?;
         }
@@ -76,62 +83,71 @@ impl Feed {
     }
 
     /// A gap may have strays, and the time of a missed range is not the source's. So neither proves anything.
-    async fn mark_for_source(&self, led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, Trouble> {
-        let gaps = self.links.notes(&self.stream, self.assigned.partition).gaps;
+    async fn mark_for_source(&self, led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, CopyStatus> {
+        let gaps = self.links.partition_state(&self.stream, self.assignment.partition).gaps;
         let is_in_gap = end.previous().is_some_and(|last| gaps::covers(&gaps, &(last..end)));
-        if is_in_gap || self.notes().missed.iter().any(|missed| missed.end == end.get()) {
+        if is_in_gap || self.progress().missed.iter().any(|missed| missed.end == end.get()) {
             return Ok(None);
         }
         mark_before(led, end).await
     }
 
     /// Notes the gaps that a piece reaches, before it is stored.
-    async fn note_gaps(&self, piece: &CopyPiece) -> Result<(), Trouble> {
+    async fn save_gaps(&self, piece: &CopyPiece) -> Result<(), CopyStatus> {
         if piece.gaps.is_empty() {
             return Ok(());
         }
-        let known = self.links.notes(&self.stream, self.assigned.partition).gaps;
+        let known = self.links.partition_state(&self.stream, self.assignment.partition).gaps;
         if gaps::fork(&known, &piece.gaps, Offset::new(piece.start)).is_some() {
             return Err(waiting("the source has rejoined another cluster"));
         }
-        Ok(self.links.note(&self.stream, self.assigned.partition, |it| it.gaps.clone_from(&piece.gaps)).await?)
+        Ok(self
+            .links
+            .update_partition_state(&self.stream, self.assignment.partition, |it| it.gaps.clone_from(&piece.gaps))
+            .await?)
     }
 
-    async fn store(&self, pending: &mut Vec<(&Delivery, Vec<Batch>)>) -> Result<(), Trouble> {
+    async fn store(&self, pending: &mut Vec<(&ReceivedPiece, Vec<Batch>)>) -> Result<(), CopyStatus> {
         let copy = |batch: &Batch| {
-            Ok(CheckedBatch::mirrored(EncodedBatch::mirror_of(batch).map_err(unusable)?, batch.header().base_offset))
+            Ok(CheckedBatch::mirrored(
+                EncodedBatch::mirror_of(batch).map_err(invalid_batch)?,
+                batch.header().base_offset,
+            ))
         };
-        let copies = pending.iter().flat_map(|(_, batches)| batches).map(copy).collect::<Result<_, Trouble>>()?;
+        let copies = pending.iter().flat_map(|(_, batches)| batches).map(copy).collect::<Result<_, CopyStatus>>()?;
         self.append(copies).await?.map_err(not_stored)?;
-        pending.drain(..).for_each(|(delivery, batches)| self.on_stored(delivery, &batches));
+        pending.drain(..).for_each(|(received, batches)| self.on_stored(received, &batches));
         Ok(())
     }
 
     /// A new mirror begins at the source's start.
-    async fn begin_at(&self, start: Offset) -> Result<(), Trouble> {
+    async fn begin_at(&self, start: Offset) -> Result<(), CopyStatus> {
         let (stream, stream_id) = (self.stream.agreed.name.clone(), self.stream.agreed.id);
         if start == Offset::ZERO {
-            return self.note(|feed| feed.has_begun = true).await;
+            return self.update_progress(|feed| feed.has_begun = true).await;
         }
-        let partition = PartitionName { stream, stream_id, partition: self.assigned.partition };
-        Ok(self.links.here().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
+        let partition = PartitionName { stream, stream_id, partition: self.assignment.partition };
+        Ok(self.links.local().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
     }
 
-    async fn pass_lost(&self, led: &LedPartition, lost: Range<Offset>) -> Result<(), Trouble> {
-        self.miss(&lost).await?;
+    async fn skip_lost(&self, led: &LedPartition, lost: Range<Offset>) -> Result<(), CopyStatus> {
+        self.record_missed(&lost).await?;
         let time = mark_before(led, lost.start).await?.map_or(0, |mark| mark.time.saturating_add(1));
         self.append_gap(lost, Some(Timestamp::from_nanos(time))).await
     }
 
     /// The source of a switch says that its end is final only in a new slot.
-    async fn check_switch(&self, last: &CopyPiece, generation: u64) -> Result<(), Trouble> {
+    async fn check_switch(&self, last: &CopyPiece, generation: u64) -> Result<(), CopyStatus> {
         if last.next < last.end {
             return Ok(());
         }
         if last.final_in != Some(generation) {
             return Err(State::Switching.because("the source still takes publishers, or has an open transaction"));
         }
-        Ok(self.links.note(&self.stream, self.assigned.partition, |it| it.stored.ready_in = generation).await?)
+        Ok(self
+            .links
+            .update_partition_state(&self.stream, self.assignment.partition, |it| it.stored.ready_in = generation)
+            .await?)
     }
 
     /// Lists the strays of a log that has parted by a takeover. It goes on if they all lie in one gap of the source.
@@ -141,18 +157,18 @@ impl Feed {
         end: Offset,
         own: &[Gap],
         stop: CopyStop,
-    ) -> Result<(Slot, Delivery), Trouble> {
-        let (partition, theirs) = (self.assigned.partition, gaps::before(&stop.gaps, end));
+    ) -> Result<(Slot, ReceivedPiece), CopyStatus> {
+        let (partition, theirs) = (self.assignment.partition, gaps::before(&stop.gaps, end));
         // If this source has had the partition before, the answer is from a server that lags.
-        let has_compared =
-            self.links.notes(&self.stream, partition).stored.compared_after == self.stream.stored.source_changes;
+        let has_compared = self.links.partition_state(&self.stream, partition).stored.compared_after
+            == self.stream.stored.source_changes;
         if has_compared && stop.lacks_partition {
             return Err(stop.into());
         }
         let fork = if stop.lacks_partition { Some(Offset::ZERO) } else { gaps::fork(own, &theirs, end) };
         let parted = fork.unwrap_or(end)..end;
         let strays = gaps::strays(own, &parted);
-        let noted = self.links.note(&self.stream, partition, |notes| {
+        let noted = self.links.update_partition_state(&self.stream, partition, |notes| {
             notes.stored.compared_after = self.stream.stored.source_changes;
             let parted = Some(span(partition, &parted));
             if !strays.is_empty() && std::mem::replace(&mut notes.stored.parted, parted) != parted {
@@ -178,7 +194,7 @@ impl Feed {
     }
 
     /// Fills offsets with empty batches. Without a time they get the present one.
-    pub(super) async fn append_gap(&self, offsets: Range<Offset>, time: Option<Timestamp>) -> Result<(), Trouble> {
+    pub(super) async fn append_gap(&self, offsets: Range<Offset>, time: Option<Timestamp>) -> Result<(), CopyStatus> {
         let mut start = offsets.start;
         while start < offsets.end {
             let count = u32::try_from(offsets.end.since(start)).unwrap_or(u32::MAX).min(GAP_OFFSETS_MAX);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_metadata_raft::{Command, DeleteStream, ElectUnclean, PartitionName};
 
 use super::Federation;
-use super::wide_area::Way;
+use super::wide_area::Route;
 use crate::cluster::process::Process;
 use crate::cluster::words::server;
 
@@ -13,7 +13,7 @@ const DELAY_MAX_MS: u64 = 3000;
 const CUT_DAYS_MAX: u64 = 30;
 
 impl Federation {
-    pub(super) fn happen(&mut self) -> Result<String, String> {
+    pub(super) fn random_event(&mut self) -> Result<String, String> {
         let site = self.dice.index(self.sites.len());
         let server = self.sites[site].some_server(&mut self.dice);
         Ok(match self.dice.below(200) {
@@ -24,9 +24,9 @@ impl Federation {
             100..122 => self.wait(3000)?,
             122..146 => self.fail_over(site),
             146..154 => self.apply_remedies(),
-            154..160 => self.change_way(),
+            154..160 => self.change_route(),
             160..164 => self.cut(site),
-            164..172 => self.mend(),
+            164..172 => self.end_cuts(),
             172..176 => self.kill(site, vec![server]),
             176 => self.kill(site, self.sites[site].servers.keys().copied().collect()),
             177..180 => {
@@ -35,10 +35,10 @@ impl Federation {
             }
             180 if self.dice.percent(50) => self.let_days_pass(site)?,
             181 if self.dice.percent(50) => self.wait(70_000)?,
-            182..186 if self.plan.is_rough => self.lose_messages()?,
+            182..186 if self.plan.loses_commits => self.lose_messages()?,
             _ => {
                 self.start_all();
-                self.survey();
+                self.poll_status();
                 "all servers start".to_owned()
             }
         })
@@ -49,13 +49,13 @@ impl Federation {
         self.pass(pause).map(|()| format!("wait {pause:?}"))
     }
 
-    fn change_way(&mut self) -> String {
+    fn change_route(&mut self) -> String {
         let pairs = self.pairs();
         let (from, to) = pairs[self.dice.index(pairs.len())];
         let delay_max_ms = self.dice.below(DELAY_MAX_MS) >> self.dice.below(6);
         // 125 µs are 64 kbit/s.
         let byte_time = Duration::from_micros([0, 0, 125, 1000][self.dice.index(4)]);
-        self.area.change(from, to, |way| *way = Way { delay_max_ms, byte_time, ..*way });
+        self.area.change(from, to, |route| *route = Route { delay_max_ms, byte_time, ..*route });
         format!("from site {from} to {to}: up to {delay_max_ms} ms, and {byte_time:?} for a byte")
     }
 
@@ -63,15 +63,15 @@ impl Federation {
     fn cut(&mut self, site: usize) -> String {
         let (sends, receives) = [(true, false), (false, true), (false, false), (false, false)][self.dice.index(4)];
         for (from, to) in self.pairs() {
-            self.area.change(from, to, |way| way.is_cut |= from == site && !sends || to == site && !receives);
+            self.area.change(from, to, |route| route.is_cut |= from == site && !sends || to == site && !receives);
         }
         format!("site {site} is cut off: sends {sends}, receives {receives}")
     }
 
-    fn mend(&mut self) -> String {
+    fn end_cuts(&mut self) -> String {
         let resets = self.dice.percent(30);
         resets.then(|| self.area.reset());
-        self.pairs().into_iter().for_each(|(from, to)| self.area.change(from, to, |way| way.is_cut = false));
+        self.pairs().into_iter().for_each(|(from, to)| self.area.change(from, to, |route| route.is_cut = false));
         format!("all cuts end, connections are reset: {resets}")
     }
 

@@ -14,49 +14,49 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::remote::Remote;
+use crate::remote::RemoteCluster;
 use crate::rules::credit::Credit;
-use crate::trouble::{State, Trouble, waiting};
+use crate::state::{CopyStatus, State, waiting};
 
 /// A source sends a sign of life six times as often.
-const SILENCE_MAX: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a call with a rate gets credit, and how often another one looks at the time.
 const RATE_TICK: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
-const ORDERS_AT_ONCE: usize = 512;
+const COMMAND_BATCH_MAX: usize = 512;
 /// A piece is one read of the source, which has at most one batch beyond its target.
 const PIECE_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX as usize;
 
 /// The channels need no bound: each slot sends two orders, and one more for each piece that the credit has allowed.
 #[derive(Debug)]
-enum Order {
-    Want(CopyWant, UnboundedSender<Delivery>),
+enum SlotCommand {
+    Want(CopyWant, UnboundedSender<ReceivedPiece>),
     Stop(u64),
     Release(u64),
 }
 
 #[derive(Debug)]
-pub(crate) struct Call {
-    orders: UnboundedSender<Order>,
-    life: Arc<Life>,
+pub(crate) struct CopyCall {
+    commands: UnboundedSender<SlotCommand>,
+    health: Arc<CallHealth>,
     last_slot: AtomicU64,
 }
 
 /// How a call is doing.
 #[derive(Debug)]
-pub(crate) struct Life {
-    heard_at: Mutex<Instant>,
-    failure: OnceLock<Trouble>,
+pub(crate) struct CallHealth {
+    last_received_at: Mutex<Instant>,
+    failure: OnceLock<CopyStatus>,
 }
 
-impl Life {
+impl CallHealth {
     pub(crate) fn new() -> Self {
-        Self { heard_at: Mutex::new(Instant::now()), failure: OnceLock::new() }
+        Self { last_received_at: Mutex::new(Instant::now()), failure: OnceLock::new() }
     }
 
     /// The time since the source has sent anything.
     pub(crate) fn silence(&self) -> Duration {
-        self.heard_at.lock().elapsed()
+        self.last_received_at.lock().elapsed()
     }
 }
 
@@ -64,28 +64,28 @@ impl Life {
 #[derive(Debug)]
 pub(crate) struct Slot {
     number: u64,
-    orders: UnboundedSender<Order>,
-    pub(crate) life: Arc<Life>,
-    deliveries: UnboundedReceiver<Delivery>,
+    commands: UnboundedSender<SlotCommand>,
+    pub(crate) health: Arc<CallHealth>,
+    pieces: UnboundedReceiver<ReceivedPiece>,
 }
 
 /// A whole piece. It gives its credit back when it is released or dropped.
 #[derive(Debug)]
-pub(crate) struct Delivery {
+pub(crate) struct ReceivedPiece {
     pub(crate) piece: CopyPiece,
-    orders: Option<UnboundedSender<Order>>,
+    commands: Option<UnboundedSender<SlotCommand>>,
 }
 
-impl Call {
-    pub(crate) fn begin(remote: &Arc<Remote>, address: &str, compresses: bool) -> Self {
-        let (orders, ordered) = unbounded_channel();
-        let life = Arc::new(Life::new());
+impl CopyCall {
+    pub(crate) fn begin(remote: &Arc<RemoteCluster>, address: &str, compresses: bool) -> Self {
+        let (commands, inbox) = unbounded_channel();
+        let health = Arc::new(CallHealth::new());
         let (credit, slots, parts) = Default::default();
         let mut receiver = Receiver {
             remote: Arc::clone(remote),
-            orders: orders.clone(),
-            ordered,
-            life: Arc::clone(&life),
+            commands: commands.clone(),
+            inbox,
+            health: Arc::clone(&health),
             began: Instant::now(),
             credit,
             slots,
@@ -95,49 +95,49 @@ impl Call {
         tokio::spawn(async move {
             receiver.remote.count_call(true);
             let outcome = receiver.run(&address, compresses).await;
-            let _ = receiver.life.failure.set(outcome.err().unwrap_or_else(|| waiting("the call was idle")));
+            let _ = receiver.health.failure.set(outcome.err().unwrap_or_else(|| waiting("the call was idle")));
             receiver.remote.count_call(false);
         });
-        Self { orders, life, last_slot: AtomicU64::new(0) }
+        Self { commands, health, last_slot: AtomicU64::new(0) }
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.life.failure.get().is_some()
+        self.health.failure.get().is_some()
     }
 
     pub(crate) fn want(&self, want: CopyWant) -> Slot {
-        let (number, (sender, deliveries)) = (self.last_slot.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
-        let _ = self.orders.send(Order::Want(CopyWant { slot: number, ..want }, sender));
-        Slot { number, orders: self.orders.clone(), life: Arc::clone(&self.life), deliveries }
+        let (number, (sender, pieces)) = (self.last_slot.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
+        let _ = self.commands.send(SlotCommand::Want(CopyWant { slot: number, ..want }, sender));
+        Slot { number, commands: self.commands.clone(), health: Arc::clone(&self.health), pieces }
     }
 }
 
 impl Slot {
     /// Cancel safe.
-    pub(crate) async fn next(&mut self) -> Result<Delivery, Trouble> {
-        let delivery = self.deliveries.recv().await;
-        delivery.ok_or_else(|| self.life.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
+    pub(crate) async fn next(&mut self) -> Result<ReceivedPiece, CopyStatus> {
+        let received = self.pieces.recv().await;
+        received.ok_or_else(|| self.health.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
     }
 
     pub(crate) fn holds_credit(&self) -> bool {
-        !self.deliveries.is_empty()
+        !self.pieces.is_empty()
     }
 
-    pub(crate) fn at_hand(&mut self) -> Option<Delivery> {
-        self.deliveries.try_recv().ok()
+    pub(crate) fn try_next(&mut self) -> Option<ReceivedPiece> {
+        self.pieces.try_recv().ok()
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let _ = self.orders.send(Order::Stop(self.number));
+        let _ = self.commands.send(SlotCommand::Stop(self.number));
     }
 }
 
-impl Delivery {
+impl ReceivedPiece {
     pub(crate) fn release(&mut self) {
-        if let Some(orders) = self.orders.take().filter(|_| !self.piece.batches.is_empty()) {
-            let _ = orders.send(Order::Release(self.piece.batches.len() as u64));
+        if let Some(commands) = self.commands.take().filter(|_| !self.piece.batches.is_empty()) {
+            let _ = commands.send(SlotCommand::Release(self.piece.batches.len() as u64));
         }
     }
 
@@ -147,7 +147,7 @@ impl Delivery {
     }
 
     /// Nothing of a piece is stored unless all of it verifies.
-    pub(crate) fn batches(&self) -> Result<Vec<Batch>, Trouble> {
+    pub(crate) fn batches(&self) -> Result<Vec<Batch>, CopyStatus> {
         let refused = |error: &dyn std::fmt::Display| {
             State::Refused.because(format_args!("a batch of the source cannot be stored: {error}"))
         };
@@ -167,27 +167,27 @@ impl Delivery {
     }
 }
 
-impl Drop for Delivery {
+impl Drop for ReceivedPiece {
     fn drop(&mut self) {
         self.release();
     }
 }
 
 struct Receiver {
-    remote: Arc<Remote>,
-    orders: UnboundedSender<Order>,
-    ordered: UnboundedReceiver<Order>,
-    life: Arc<Life>,
+    remote: Arc<RemoteCluster>,
+    commands: UnboundedSender<SlotCommand>,
+    inbox: UnboundedReceiver<SlotCommand>,
+    health: Arc<CallHealth>,
     began: Instant,
     credit: Credit,
-    slots: HashMap<u64, UnboundedSender<Delivery>>,
+    slots: HashMap<u64, UnboundedSender<ReceivedPiece>>,
     /// The slot and the first parts of a piece.
     parts: (u64, BytesMut),
 }
 
 impl Receiver {
     /// Ends without an error when no partition needs the call.
-    async fn run(&mut self, address: &str, compresses: bool) -> Result<(), Trouble> {
+    async fn run(&mut self, address: &str, compresses: bool) -> Result<(), CopyStatus> {
         let (requests, sent) = unbounded_channel();
         let _ = requests.send(CopyRequest {
             cluster_id: self.remote.cluster_id.clone(),
@@ -195,50 +195,50 @@ impl Receiver {
             ..CopyRequest::default()
         });
         let (server, silent) = (self.remote.dial(address)?, || waiting("the source has been silent for a minute"));
-        let opening = timeout(SILENCE_MAX, server.copy(UnboundedReceiverStream::new(sent).boxed()));
+        let opening = timeout(IDLE_TIMEOUT, server.copy(UnboundedReceiverStream::new(sent).boxed()));
         let mut pieces = opening.await.map_err(|_| silent())??;
-        let mut ticks = interval(if self.remote.share().bytes_per_second > 0 { RATE_TICK } else { TICK });
+        let mut ticks = interval(if self.remote.call_limits().bytes_per_second > 0 { RATE_TICK } else { TICK });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut needed_at, mut orders) = (Instant::now(), Vec::new());
+        let (mut needed_at, mut commands) = (Instant::now(), Vec::new());
         loop {
             let mut request = CopyRequest::default();
             tokio::select! {
                 piece = pieces.try_next() => {
                     self.on_piece(piece?.ok_or_else(|| waiting("the source has ended the call"))?)?;
-                    *self.life.heard_at.lock() = Instant::now();
+                    *self.health.last_received_at.lock() = Instant::now();
                 }
-                _ = self.ordered.recv_many(&mut orders, ORDERS_AT_ONCE) => {
-                    orders.drain(..).for_each(|order| self.on_order(order, &mut request));
+                _ = self.inbox.recv_many(&mut commands, COMMAND_BATCH_MAX) => {
+                    commands.drain(..).for_each(|command| self.on_command(command, &mut request));
                     needed_at = Instant::now();
                 }
                 _ = ticks.tick() => {
-                    if self.life.silence() > SILENCE_MAX {
+                    if self.health.silence() > IDLE_TIMEOUT {
                         return Err(silent());
                     }
-                    if self.slots.is_empty() && needed_at.elapsed() > SILENCE_MAX {
+                    if self.slots.is_empty() && needed_at.elapsed() > IDLE_TIMEOUT {
                         return Ok(());
                     }
                 }
             }
-            request.credit = self.credit.grant(self.began.elapsed(), self.remote.share()).unwrap_or_default();
+            request.credit = self.credit.grant(self.began.elapsed(), self.remote.call_limits()).unwrap_or_default();
             if request != CopyRequest::default() {
                 let _ = requests.send(request);
             }
         }
     }
 
-    fn on_order(&mut self, order: Order, request: &mut CopyRequest) {
-        match order {
-            Order::Want(want, deliveries) => {
-                self.slots.insert(want.slot, deliveries);
+    fn on_command(&mut self, command: SlotCommand, request: &mut CopyRequest) {
+        match command {
+            SlotCommand::Want(want, pieces) => {
+                self.slots.insert(want.slot, pieces);
                 request.wants.push(want);
             }
-            Order::Stop(slot) => request.stops.extend(self.slots.remove(&slot).map(|_| slot)),
-            Order::Release(bytes) => self.credit.release(bytes),
+            SlotCommand::Stop(slot) => request.stops.extend(self.slots.remove(&slot).map(|_| slot)),
+            SlotCommand::Release(bytes) => self.credit.release(bytes),
         }
     }
 
-    fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), Trouble> {
+    fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), CopyStatus> {
         if !piece.batches.is_empty() {
             // The source has dropped the rest of a piece whose slot was stopped.
             if self.parts.0 != piece.slot {
@@ -257,9 +257,9 @@ impl Receiver {
             }
             self.credit.hold(piece.batches.len() as u64);
         }
-        let delivery = Delivery { piece, orders: Some(self.orders.clone()) };
-        if let Some(slot) = self.slots.get(&delivery.piece.slot) {
-            let _ = slot.send(delivery);
+        let received = ReceivedPiece { piece, commands: Some(self.commands.clone()) };
+        if let Some(slot) = self.slots.get(&received.piece.slot) {
+            let _ = slot.send(received);
         }
         Ok(())
     }

@@ -9,14 +9,14 @@ use liftbridge_commitlog::Batch;
 use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId, Timestamp};
 
 use crate::Links;
-use crate::own_log::{READ_BYTES_MAX, new_reader, read};
-use crate::rules::conflicts::{KeyIndex, Rival, Version};
-use crate::trouble::{Trouble, waiting};
+use crate::local_log::{READ_BYTES_MAX, new_reader_id, read};
+use crate::rules::conflicts::{KeyIndex, LocalWrite, Version};
+use crate::state::{CopyStatus, waiting};
 
 /// Fewer offsets are read faster than a time is found.
 const OFFSETS_WORTH_A_SEARCH: u64 = 4096;
 
-pub(super) struct Rivals<'a> {
+pub(super) struct LocalWrites<'a> {
     pub(super) index: KeyIndex,
     /// The index has seen the log up to here.
     pub(super) end: Option<Offset>,
@@ -30,10 +30,10 @@ pub(super) struct Rivals<'a> {
     links: &'a Links,
 }
 
-impl<'a> Rivals<'a> {
+impl<'a> LocalWrites<'a> {
     pub(super) fn new(own: ProducerId, merged: ProducerId, links: &'a Links) -> Self {
         links.index_count.fetch_add(1, Ordering::Relaxed);
-        Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader(), links }
+        Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader_id(), links }
     }
 
     /// Reads what the log has new. Afterwards the index can judge `incoming`, whose first time is `since`.
@@ -42,7 +42,7 @@ impl<'a> Rivals<'a> {
         led: &LedPartition,
         incoming: &[Batch],
         since: Timestamp,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CopyStatus> {
         let bytes_max = self.links.config.keys_bytes_max / self.links.index_count.load(Ordering::Relaxed).max(1);
         let log_end = led.readable_end();
         let first = async || led.first_stored_at(since).await.map_err(waiting);
@@ -73,7 +73,7 @@ impl<'a> Rivals<'a> {
         }
     }
 
-    fn add(&mut self, batch: &Batch) -> Result<(), Trouble> {
+    fn add(&mut self, batch: &Batch) -> Result<(), CopyStatus> {
         let stamp = batch.header().producer.filter(|_| batch.is_merged());
         let producer = stamp.map_or(self.own, |stamp| ProducerId::stored(stamp.id));
         if Version::new(Timestamp::EPOCH, producer).is_from(self.merged) {
@@ -89,13 +89,13 @@ impl<'a> Rivals<'a> {
             let header = record.headers.iter().rfind(|header| stamp.is_some() && header.name == ORIGIN_HEADER);
             let time = header.and_then(|it| Origin::parse(&it.value)).map_or(record.time, |origin| origin.time);
             let origin = header.map(|it| Bytes::copy_from_slice(&it.value)).unwrap_or_default();
-            self.index.add(&key, Rival { version: Version::new(time, producer), offset: record.offset, origin });
+            self.index.add(&key, LocalWrite { version: Version::new(time, producer), offset: record.offset, origin });
         }
         Ok(())
     }
 }
 
-impl Drop for Rivals<'_> {
+impl Drop for LocalWrites<'_> {
     fn drop(&mut self) {
         self.links.index_count.fetch_sub(1, Ordering::Relaxed);
     }

@@ -6,30 +6,30 @@ use liftbridge_proto::v1::CopyMark;
 use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId};
 
 use super::not_stored;
-use crate::own_log::{READ_BYTES_MAX, batch_at, new_reader, read};
+use crate::local_log::{READ_BYTES_MAX, batch_at, new_reader_id, read};
 use crate::rules::conflicts::Version;
 use crate::rules::marks::checksum;
-use crate::trouble::Trouble;
+use crate::state::CopyStatus;
 
 /// A search begins with so many of the newest offsets.
 const FIRST_SEARCH_OFFSETS: u64 = 1024;
 
 /// The last message that a merge has stored.
 #[derive(Clone, Copy)]
-pub(super) struct Last {
-    pub(super) there: Offset,
-    here: Offset,
+pub(super) struct LastMerged {
+    pub(super) source_offset: Offset,
+    local_offset: Offset,
     pub(super) producer: ProducerId,
 }
 
-impl Last {
+impl LastMerged {
     /// By the partition's table of producers.
-    pub(super) async fn of(led: &LedPartition, producer: ProducerId) -> Result<Option<Self>, Trouble> {
+    pub(super) async fn of(led: &LedPartition, producer: ProducerId) -> Result<Option<Self>, CopyStatus> {
         let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
         Ok(run.and_then(|run| {
             Some(Self {
-                there: merged_offset(run.epoch.get(), run.last().get()),
-                here: run.end().previous()?,
+                source_offset: merged_offset(run.epoch.get(), run.last().get()),
+                local_offset: run.end().previous()?,
                 producer,
             })
         }))
@@ -40,8 +40,8 @@ impl Last {
         led: &LedPartition,
         producer: ProducerId,
         mut end: Offset,
-    ) -> Result<Option<Self>, Trouble> {
-        let (log_start, reader, mut count) = (led.status().log_start, new_reader(), FIRST_SEARCH_OFFSETS);
+    ) -> Result<Option<Self>, CopyStatus> {
+        let (log_start, reader, mut count) = (led.status().log_start, new_reader_id(), FIRST_SEARCH_OFFSETS);
         while end > log_start {
             let start = Offset::new(end.get().saturating_sub(count)).max(log_start);
             let (mut next, mut last) = (start, None);
@@ -60,21 +60,24 @@ impl Last {
 
     fn in_batch(batch: &Batch, producer: ProducerId) -> Option<Self> {
         let header = batch.header();
-        let (stamp, here) = (header.producer.filter(|_| batch.is_merged())?, header.end_offset().previous()?);
-        let there = merged_offset(stamp.epoch, stamp.base_sequence).plus(here.since(header.base_offset));
-        let found = Self { there, here, producer: ProducerId::stored(stamp.id) };
+        let (stamp, local_offset) = (header.producer.filter(|_| batch.is_merged())?, header.end_offset().previous()?);
+        let source_offset =
+            merged_offset(stamp.epoch, stamp.base_sequence).plus(local_offset.since(header.base_offset));
+        let found = Self { source_offset, local_offset, producer: ProducerId::stored(stamp.id) };
         Version::new(header.append_time, found.producer).is_from(producer).then_some(found)
     }
 
     /// The mark that the message has in the source, if it is still here.
-    pub(super) async fn mark(self, led: &LedPartition) -> Result<Option<CopyMark>, Trouble> {
-        let Self { there, here, .. } = self;
-        let record = batch_at(led, here).await?.and_then(|it| it.records().flatten().find(|it| it.offset == here));
+    pub(super) async fn mark(self, led: &LedPartition) -> Result<Option<CopyMark>, CopyStatus> {
+        let Self { source_offset, local_offset, .. } = self;
+        let record = batch_at(led, local_offset)
+            .await?
+            .and_then(|it| it.records().flatten().find(|it| it.offset == local_offset));
         Ok(record.and_then(|record| {
             let origin = Origin::parse(&record.headers.iter().rfind(|header| header.name == ORIGIN_HEADER)?.value)?;
             // An expired message is merged without its value.
             let checksum = (!record.value.is_empty()).then(|| checksum(&record));
-            Some(CopyMark { offset: there.get(), time: origin.time.as_nanos(), checksum })
+            Some(CopyMark { offset: source_offset.get(), time: origin.time.as_nanos(), checksum })
         }))
     }
 }

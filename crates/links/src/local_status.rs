@@ -9,35 +9,35 @@ use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus, MirroredPartition};
 use liftbridge_types::{Offset, StreamId, Timestamp};
 use parking_lot::Mutex;
 
-use crate::call::Life;
-use crate::trouble::{Severity, State, Trouble, waiting};
+use crate::copy_call::CallHealth;
+use crate::state::{CopyStatus, Severity, State, waiting};
 
-const RATE_SPAN: Duration = Duration::from_secs(2);
+const RATE_WINDOW: Duration = Duration::from_secs(2);
 /// A source sends a sign of life each 10 seconds.
-const SILENCE_SHOWN: Duration = Duration::from_secs(15);
+const SILENCE_THRESHOLD: Duration = Duration::from_secs(15);
 const DAY: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Default)]
-pub(crate) struct Board {
-    pub(crate) feeds: BTreeMap<FeedKey, Arc<Mutex<Gauge>>>,
+pub(crate) struct LocalStatus {
+    pub(crate) fetchers: BTreeMap<FetcherKey, Arc<Mutex<FetcherStats>>>,
     /// By link. Only the controller has them.
-    pub(crate) findings: BTreeMap<String, Vec<Finding>>,
+    pub(crate) entries: BTreeMap<String, Vec<StatusEntry>>,
 }
 
 /// What one feed, one steward or the metadata says about a stream.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Finding {
+pub(crate) struct StatusEntry {
     pub(crate) status: LinkedStreamStatus,
     pub(crate) severity: Severity,
 }
 
-impl Board {
+impl LocalStatus {
     /// The partitions of these mirrors that copy now.
-    pub(crate) fn in_step(&self, mirrors: &BTreeSet<u64>) -> Vec<MirroredPartition> {
-        let copies = |gauge: &Gauge| gauge.condition == Condition::Copying && gauge.silence().is_zero();
-        let feeds =
-            self.feeds.iter().filter(|(key, gauge)| mirrors.contains(&key.stream.get()) && copies(&gauge.lock()));
-        feeds
+    pub(crate) fn in_sync_partitions(&self, mirrors: &BTreeSet<u64>) -> Vec<MirroredPartition> {
+        let copies = |stats: &FetcherStats| stats.phase == Phase::Copying && stats.silence().is_zero();
+        let fetchers =
+            self.fetchers.iter().filter(|(key, stats)| mirrors.contains(&key.stream.get()) && copies(&stats.lock()));
+        fetchers
             .map(|(key, _)| MirroredPartition { stream_id: key.stream.get(), partition: key.source_partition })
             .collect()
     }
@@ -45,60 +45,60 @@ impl Board {
 
 /// One partition of a source, in one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct FeedKey {
+pub(crate) struct FetcherKey {
     pub(crate) stream: StreamId,
     pub(crate) identity: i64,
     pub(crate) source_partition: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Condition {
+enum Phase {
     /// The feed has stored no piece yet, and has not failed.
     New,
     Copying,
-    Stopped(Trouble),
+    Stopped(CopyStatus),
 }
 
-impl Condition {
-    fn shown(&self) -> Trouble {
+impl Phase {
+    fn status(&self) -> CopyStatus {
         match self {
             Self::New => waiting("the copy is about to begin"),
             Self::Copying => State::Copying.because(""),
-            Self::Stopped(trouble) => trouble.clone(),
+            Self::Stopped(status) => status.clone(),
         }
     }
 }
 
 /// How one feed is doing.
 #[derive(Debug)]
-pub(crate) struct Gauge {
-    condition: Condition,
+pub(crate) struct FetcherStats {
+    phase: Phase,
     since: Timestamp,
     /// The call that brings its pieces.
-    call: Option<Arc<Life>>,
+    call: Option<Arc<CallHealth>>,
     pub(crate) source_end: Offset,
     next: Offset,
     /// Whether the source's end was noted since the last stored piece.
-    is_end_noted: bool,
+    is_end_saved: bool,
     /// The time of the last copied message while there are more, or that of the last contact.
     behind_since: Option<Timestamp>,
     pub(crate) copied_bytes: u64,
     pub(crate) missed_offsets: u64,
     pub(crate) conflicts: u64,
     restarts: u64,
-    turn: usize,
-    rate: Spans,
-    worst_lag_ms: Spans,
+    server_index: usize,
+    rate: WindowedValue,
+    worst_lag_ms: WindowedValue,
 }
 
 /// A number for the present span of time, and for the one before.
 #[derive(Debug, Default)]
-struct Spans {
+struct WindowedValue {
     number: u128,
     values: [u64; 2],
 }
 
-impl Spans {
+impl WindowedValue {
     fn at(&mut self, now: Timestamp, span: Duration) -> &mut [u64; 2] {
         let number = now.since(Timestamp::EPOCH).as_millis() / span.as_millis();
         match number.abs_diff(std::mem::replace(&mut self.number, number)) {
@@ -110,56 +110,56 @@ impl Spans {
     }
 }
 
-impl Gauge {
+impl FetcherStats {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
-            condition: Condition::New,
+            phase: Phase::New,
             since: now,
             call: None,
             source_end: Offset::ZERO,
             next: Offset::ZERO,
-            is_end_noted: false,
+            is_end_saved: false,
             behind_since: Some(now),
             copied_bytes: 0,
             missed_offsets: 0,
             conflicts: 0,
             restarts: 0,
-            turn: 0,
-            rate: Spans::default(),
-            worst_lag_ms: Spans::default(),
+            server_index: 0,
+            rate: WindowedValue::default(),
+            worst_lag_ms: WindowedValue::default(),
         }
     }
 
     /// Its source may be another one, which it has not compared its log with yet.
-    pub(crate) fn on_new_feed(&mut self) {
-        if self.condition == Condition::Copying {
-            self.condition = Condition::New;
+    pub(crate) fn on_new_fetcher(&mut self) {
+        if self.phase == Phase::Copying {
+            self.phase = Phase::New;
         }
     }
 
     /// Each attempt begins at another server of the source.
-    pub(crate) fn next_turn(&mut self) -> usize {
-        self.turn += 1;
-        self.turn - 1
+    pub(crate) fn next_server_index(&mut self) -> usize {
+        self.server_index += 1;
+        self.server_index - 1
     }
 
     /// The source has agreed to go on. Its first piece says how much is missing, also if the copy stops there.
-    pub(crate) fn on_opened(&mut self, first: &CopyPiece, call: &Arc<Life>) {
+    pub(crate) fn on_opened(&mut self, first: &CopyPiece, call: &Arc<CallHealth>) {
         (self.next, self.source_end) = (Offset::new(first.start), Offset::new(first.end));
         self.call = Some(Arc::clone(call));
     }
 
     fn silence(&self) -> Duration {
-        self.call.as_ref().map(|call| call.silence()).filter(|silence| *silence > SILENCE_SHOWN).unwrap_or_default()
+        self.call.as_ref().map(|call| call.silence()).filter(|silence| *silence > SILENCE_THRESHOLD).unwrap_or_default()
     }
 
     /// `time` is that of the piece's last message.
     pub(crate) fn on_piece(&mut self, piece: &CopyPiece, bytes: u64, time: Option<Timestamp>, now: Timestamp) {
-        if std::mem::replace(&mut self.condition, Condition::Copying) != Condition::Copying {
+        if std::mem::replace(&mut self.phase, Phase::Copying) != Phase::Copying {
             self.since = now;
         }
         self.source_end = Offset::new(piece.end);
-        self.is_end_noted = false;
+        self.is_end_saved = false;
         self.on_progress(Offset::new(piece.next), bytes, time, now);
     }
 
@@ -170,32 +170,32 @@ impl Gauge {
         self.measure_lag(now);
         self.behind_since = self.behind_since.filter(|_| self.next < self.source_end);
         self.copied_bytes += bytes;
-        self.rate.at(now, RATE_SPAN)[1] += bytes;
+        self.rate.at(now, RATE_WINDOW)[1] += bytes;
     }
 
-    pub(crate) fn on_trouble(&mut self, trouble: Trouble, now: Timestamp) {
-        let (state, before) = (trouble.state, std::mem::replace(&mut self.condition, Condition::Stopped(trouble)));
-        if before.shown().state != state {
+    pub(crate) fn on_stopped(&mut self, status: CopyStatus, now: Timestamp) {
+        let (state, before) = (status.state, std::mem::replace(&mut self.phase, Phase::Stopped(status)));
+        if before.status().state != state {
             self.since = now;
         }
         let silence = self.silence();
         self.behind_since.get_or_insert(now.minus(silence));
         self.call = None;
-        let has_stopped = before == Condition::Copying && !matches!(state, State::Switching | State::TakingOver);
+        let has_stopped = before == Phase::Copying && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
     }
 
     /// The source's end if the copy stands before it. It is noted once for each stop, because that is a write.
-    pub(crate) fn end_to_note(&self) -> Option<Offset> {
-        (!self.is_end_noted && self.next < self.source_end).then_some(self.source_end)
+    pub(crate) fn end_to_save(&self) -> Option<Offset> {
+        (!self.is_end_saved && self.next < self.source_end).then_some(self.source_end)
     }
 
-    pub(crate) fn on_end_noted(&mut self) {
-        self.is_end_noted = true;
+    pub(crate) fn on_end_saved(&mut self) {
+        self.is_end_saved = true;
     }
 
     /// Takes what an earlier leader has noted as missing, unless the source has told this one.
-    pub(crate) fn recall(&mut self, missing: Range<Offset>) {
+    pub(crate) fn restore_lag(&mut self, missing: Range<Offset>) {
         if self.source_end == Offset::ZERO && !missing.is_empty() {
             (self.next, self.source_end) = (missing.start, missing.end);
         }
@@ -209,14 +209,14 @@ impl Gauge {
         lag
     }
 
-    pub(crate) fn finding(&mut self, now: Timestamp) -> Finding {
-        Finding { status: self.status(now), severity: self.condition.shown().severity }
+    pub(crate) fn status_entry(&mut self, now: Timestamp) -> StatusEntry {
+        StatusEntry { status: self.status(now), severity: self.phase.status().severity }
     }
 
     fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
-        let is_silent = self.condition == Condition::Copying && !self.silence().is_zero();
-        let Trouble { state, detail, .. } =
-            if is_silent { waiting("the source is silent") } else { self.condition.shown() };
+        let is_silent = self.phase == Phase::Copying && !self.silence().is_zero();
+        let CopyStatus { state, detail, .. } =
+            if is_silent { waiting("the source is silent") } else { self.phase.status() };
         LinkedStreamStatus {
             state: state.name().to_owned(),
             detail,
@@ -224,7 +224,7 @@ impl Gauge {
             lag_messages: self.source_end.since(self.next),
             lag_ms: self.measure_lag(now),
             worst_lag_ms: self.worst_lag_ms.values.into_iter().max().unwrap_or_default(),
-            bytes_per_second: self.rate.at(now, RATE_SPAN)[0] / RATE_SPAN.as_secs(),
+            bytes_per_second: self.rate.at(now, RATE_WINDOW)[0] / RATE_WINDOW.as_secs(),
             copied_bytes: self.copied_bytes,
             missed_offsets: self.missed_offsets,
             conflicts: self.conflicts,
@@ -244,34 +244,35 @@ mod tests {
 
     #[test]
     fn the_lag_is_the_age_of_what_is_missing_or_the_time_without_contact() {
-        let (mut gauge, piece) = (Gauge::new(at(100)), |next, end| CopyPiece { next, end, ..CopyPiece::default() });
-        let lag = |gauge: &mut Gauge, now| (gauge.status(at(now)).lag_messages, gauge.status(at(now)).lag_ms);
-        gauge.on_piece(&piece(10, 30), 1, Some(at(40)), at(100));
-        assert_eq!(lag(&mut gauge, 101), (20, 61_000));
-        gauge.on_trouble(waiting("cut"), at(102));
-        gauge.on_trouble(waiting("still cut"), at(103));
-        gauge.on_piece(&piece(30, 30), 1, Some(at(99)), at(104));
-        assert_eq!(lag(&mut gauge, 200), (0, 0));
-        gauge.on_trouble(waiting("cut"), at(200));
-        assert_eq!(gauge.end_to_note(), None);
-        assert_eq!(lag(&mut gauge, 205), (0, 5000));
-        assert_eq!((gauge.status(at(205)).worst_lag_ms, gauge.status(at(205)).restarts), (61_000, 2));
+        let (mut stats, piece) =
+            (FetcherStats::new(at(100)), |next, end| CopyPiece { next, end, ..CopyPiece::default() });
+        let lag = |stats: &mut FetcherStats, now| (stats.status(at(now)).lag_messages, stats.status(at(now)).lag_ms);
+        stats.on_piece(&piece(10, 30), 1, Some(at(40)), at(100));
+        assert_eq!(lag(&mut stats, 101), (20, 61_000));
+        stats.on_stopped(waiting("cut"), at(102));
+        stats.on_stopped(waiting("still cut"), at(103));
+        stats.on_piece(&piece(30, 30), 1, Some(at(99)), at(104));
+        assert_eq!(lag(&mut stats, 200), (0, 0));
+        stats.on_stopped(waiting("cut"), at(200));
+        assert_eq!(stats.end_to_save(), None);
+        assert_eq!(lag(&mut stats, 205), (0, 5000));
+        assert_eq!((stats.status(at(205)).worst_lag_ms, stats.status(at(205)).restarts), (61_000, 2));
     }
 
     #[test]
     fn the_end_of_the_source_is_noted_once_for_each_stop_and_another_leader_recalls_it() {
-        let (mut gauge, first) = (Gauge::new(at(100)), CopyPiece { start: 10, end: 30, ..CopyPiece::default() });
-        gauge.on_trouble(waiting("no leader"), at(100));
-        gauge.on_opened(&first, &Arc::new(Life::new()));
-        gauge.on_trouble(waiting("cut"), at(101));
-        assert_eq!(gauge.end_to_note(), Some(Offset::new(30)));
-        gauge.on_end_noted();
-        assert_eq!(gauge.end_to_note(), None);
-        gauge.on_piece(&CopyPiece { next: 20, end: 40, ..first }, 1, None, at(102));
-        assert_eq!(gauge.end_to_note(), Some(Offset::new(40)));
+        let (mut stats, first) = (FetcherStats::new(at(100)), CopyPiece { start: 10, end: 30, ..CopyPiece::default() });
+        stats.on_stopped(waiting("no leader"), at(100));
+        stats.on_opened(&first, &Arc::new(CallHealth::new()));
+        stats.on_stopped(waiting("cut"), at(101));
+        assert_eq!(stats.end_to_save(), Some(Offset::new(30)));
+        stats.on_end_saved();
+        assert_eq!(stats.end_to_save(), None);
+        stats.on_piece(&CopyPiece { next: 20, end: 40, ..first }, 1, None, at(102));
+        assert_eq!(stats.end_to_save(), Some(Offset::new(40)));
 
-        let mut later = Gauge::new(at(103));
-        later.recall(Offset::new(20)..Offset::new(40));
+        let mut later = FetcherStats::new(at(103));
+        later.restore_lag(Offset::new(20)..Offset::new(40));
         assert_eq!(later.status(at(103)).lag_messages, 20);
     }
 }

@@ -2,14 +2,14 @@
 
 use super::{Site, mirrored, until};
 
-struct Rivals {
+struct CompetingSources {
     eu: Site,
     us: Site,
     asia: Site,
 }
 
 /// `us` has missed a message, and is cut off. Meanwhile `orders` is switched to `asia` and back, and `us` takes over.
-async fn rivals() -> Rivals {
+async fn competing_sources() -> CompetingSources {
     let ((eu, us), asia) = tokio::join!(mirrored(""), Site::start());
     asia.run(&format!("links add eu --servers {}", eu.server.grpc)).await;
     asia.run("links mirror eu orders").await;
@@ -27,12 +27,12 @@ async fn rivals() -> Rivals {
     us.run("links takeover orders --yes").await;
     eu.proxy.cut(false);
     us.until_state("orders", "two-writers").await;
-    Rivals { eu, us, asia }
+    CompetingSources { eu, us, asia }
 }
 
 #[tokio::test]
-async fn the_warning_about_two_writers_ends_only_by_name_and_when_the_rival_is_a_mirror() {
-    let Rivals { eu: _eu, us, asia } = rivals().await;
+async fn the_warning_about_two_writers_ends_only_by_name_and_when_the_competing_source_is_a_mirror() {
+    let CompetingSources { eu: _eu, us, asia } = competing_sources().await;
     asia.run("links switch orders").await;
     assert_eq!(us.run("links accept orders").await, "orders/0  goes on after `missed`\n");
     us.assert_refuses("links accept *", "waits for `links accept`").await;
@@ -44,7 +44,7 @@ async fn the_warning_about_two_writers_ends_only_by_name_and_when_the_rival_is_a
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 async fn a_mirror_does_not_rejoin_a_takeover_that_is_older_than_its_source() {
-    let Rivals { eu, us: _us, asia } = rivals().await;
+    let CompetingSources { eu, us: _us, asia } = competing_sources().await;
     asia.run("links switch orders").await;
     asia.proxy.cut(true);
     eu.assert_refuses("links rejoin orders", "does not answer").await;
@@ -55,7 +55,7 @@ async fn a_mirror_does_not_rejoin_a_takeover_that_is_older_than_its_source() {
 
 #[tokio::test]
 async fn a_writer_that_has_refused_a_takeover_can_give_way_to_it() {
-    let Rivals { eu, us, asia: _asia } = rivals().await;
+    let CompetingSources { eu, us, asia: _asia } = competing_sources().await;
     us.run("links accept orders").await;
     us.assert_refuses("links accept orders", "waits for `links accept`").await;
     assert_eq!(eu.run("links rejoin orders").await, "orders  mirrors us/orders\n");
@@ -98,7 +98,7 @@ async fn a_former_source_stays_with_the_first_of_two_writers_of_one_generation()
 
 #[tokio::test]
 async fn a_writer_of_a_later_generation_can_give_way_to_a_takeover_that_a_third_cluster_has_refused() {
-    let Rivals { eu: _eu, us, asia } = rivals().await;
+    let CompetingSources { eu: _eu, us, asia } = competing_sources().await;
     asia.run("links switch orders").await;
     asia.link("us", &us).await;
     assert_eq!(asia.run("links rejoin orders").await, "orders  mirrors us/orders\n");
@@ -106,7 +106,7 @@ async fn a_writer_of_a_later_generation_can_give_way_to_a_takeover_that_a_third_
 
 #[tokio::test]
 async fn accepting_the_new_source_of_a_merge_leaves_the_warning_about_two_writers() {
-    let (Rivals { eu: _eu, us, asia }, edge) = tokio::join!(rivals(), Site::start());
+    let (CompetingSources { eu: _eu, us, asia }, edge) = tokio::join!(competing_sources(), Site::start());
     asia.run("links switch orders").await;
     us.run("links accept orders").await;
     edge.run("streams create orders").await;

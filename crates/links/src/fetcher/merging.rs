@@ -12,19 +12,19 @@ use liftbridge_types::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::last_merged::Last;
-use super::merge_check::Unfinished;
-use super::rivals::Rivals;
-use super::{Feed, batches_of, not_stored, unusable};
-use crate::call::Delivery;
-use crate::rules::conflicts::{Conflicts, Rival, Version, incarnation_of, producer_of};
+use super::last_merged::LastMerged;
+use super::local_writes::LocalWrites;
+use super::merge_check::IncompleteCheck;
+use super::{Fetcher, invalid_batch, not_stored, verified_batches};
+use crate::copy_call::ReceivedPiece;
+use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, incarnation_of, producer_of};
 use crate::rules::marks::mark_in;
-use crate::trouble::{State, Trouble, shown_time, waiting};
+use crate::state::{CopyStatus, State, format_time, waiting};
 
 /// How far the source's clock may be ahead.
 const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
 /// How often a range with nothing to store is noted. One that is not noted is only read again.
-const PASSED_INTERVAL: Duration = Duration::from_mins(1);
+const PROGRESS_SAVE_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a round that a publisher has overtaken waits for that commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(20);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,12 +36,12 @@ const WINNER_HEADER: &str = "Liftbridge-Winner";
 
 /// One attempt.
 struct Merge<'a> {
-    feed: &'a Feed,
+    fetcher: &'a Fetcher,
     led: &'a LedPartition,
     link: &'a str,
     producer: ProducerId,
-    conflicts: Conflicts,
-    rivals: Option<Rivals<'a>>,
+    conflicts: ConflictPolicy,
+    local_writes: Option<LocalWrites<'a>>,
     /// The offset in the source of the last message that is stored.
     after: Option<Offset>,
     /// All before this offset of the source is stored, or has nothing to store.
@@ -49,19 +49,21 @@ struct Merge<'a> {
     mark: Option<CopyMark>,
 }
 
-impl Feed {
-    pub(super) async fn merge(&self, led: &LedPartition, conflicts: Conflicts) -> Result<Infallible, Trouble> {
-        let (source, notes, parted) = (&self.assigned.source, self.notes(), State::Parted.name());
+impl Fetcher {
+    pub(super) async fn merge(&self, led: &LedPartition, conflicts: ConflictPolicy) -> Result<Infallible, CopyStatus> {
+        let (source, notes, parted) = (&self.assignment.source, self.progress(), State::Parted.name());
         if !source.obstacle.is_empty() {
             return Err(State::Refused.because(&source.obstacle).caused_by_user());
         }
-        let producer = producer_of(source.identity, self.assigned.source_partition, notes.incarnation);
-        let last = Last::of(led, producer).await?;
+        let producer = producer_of(source.identity, self.assignment.source_partition, notes.incarnation);
+        let last = LastMerged::of(led, producer).await?;
         if !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0 {
             self.find_restored(led, producer, last.is_some()).await?;
         }
-        let (after, own) =
-            (last.map(|it| it.there), producer_of(self.stream.stored.identity, self.assigned.partition.get(), 0));
+        let (after, own) = (
+            last.map(|it| it.source_offset),
+            producer_of(self.stream.stored.identity, self.assignment.partition.get(), 0),
+        );
         let stored_to = after.map_or(Offset::ZERO, Offset::next);
         let (next, mark) = match last {
             _ if (notes.passed_from..notes.passed_to).contains(&stored_to.get()) => {
@@ -72,70 +74,86 @@ impl Feed {
         };
         let want = CopyWant { mark, after_time: notes.after_time.filter(|_| next == Offset::ZERO), ..self.want(next) };
         let is_first_contact = want.from_start || want.after_time.is_some();
-        let (mut slot, mut first) = match self.open(want).await.map_err(Trouble::from) {
-            Err(trouble) if trouble.state == State::Parted && notes.accepted == parted => {
-                return self.begin_anew(mark).await;
+        let (mut slot, mut first) = match self.open(want).await.map_err(CopyStatus::from) {
+            Err(status) if status.state == State::Parted && notes.accepted == parted => {
+                return self.start_new_incarnation(mark).await;
             }
-            Err(trouble) if trouble.state == State::Parted => {
-                return self.note(|feed| parted.clone_into(&mut feed.objection)).await.and(Err(trouble));
+            Err(status) if status.state == State::Parted => {
+                return self
+                    .update_progress(|progress| parted.clone_into(&mut progress.objection))
+                    .await
+                    .and(Err(status));
             }
             opened => opened?,
         };
-        let rivals = (conflicts != Conflicts::All).then(|| Rivals::new(own, producer, &self.links));
+        let local_writes = (conflicts != ConflictPolicy::All).then(|| LocalWrites::new(own, producer, &self.links));
         let next = if is_first_contact { Offset::new(first.piece.start) } else { next };
         if is_first_contact {
-            self.note(|feed| (feed.has_begun, feed.passed_from, feed.passed_to) = (true, 0, next.get())).await?;
+            self.update_progress(|progress| {
+                (progress.has_begun, progress.passed_from, progress.passed_to) = (true, 0, next.get())
+            })
+            .await?;
         }
-        let mut merge =
-            Merge { feed: self, led, link: &self.link()?.name, producer, conflicts, rivals, after, next, mark };
+        let mut merge = Merge {
+            fetcher: self,
+            led,
+            link: &self.link()?.name,
+            producer,
+            conflicts,
+            local_writes,
+            after,
+            next,
+            mark,
+        };
         let mut noted_at = Instant::now();
-        let Err(trouble): Result<Infallible, Trouble> = async {
+        let Err(status): Result<Infallible, CopyStatus> = async {
             loop {
                 let round = self.round(first, &mut slot).await?;
-                slot = self.keeping(slot, merge.store_round(&round.deliveries)).await?;
+                slot = self.wait_until_stored(slot, merge.store_round(&round.pieces)).await?;
                 drop(round);
-                if noted_at.elapsed() > PASSED_INTERVAL {
-                    merge.note_passed().await?;
+                if noted_at.elapsed() > PROGRESS_SAVE_INTERVAL {
+                    merge.save_passed_range().await?;
                     noted_at = Instant::now();
                 }
                 first = slot.next().await?;
             }
         }
         .await;
-        let _ = merge.note_passed().await;
-        Err(trouble)
+        let _ = merge.save_passed_range().await;
+        Err(status)
     }
 
     /// A restored log may have messages of this merge, also of later incarnations. They count as passed, so they are
     /// looked for only once. `is_known` says whether the table has the first incarnation.
-    async fn find_restored(&self, led: &LedPartition, first: ProducerId, is_known: bool) -> Result<(), Trouble> {
-        let (identity, partition) = (self.assigned.source.identity, self.assigned.source_partition);
+    async fn find_restored(&self, led: &LedPartition, first: ProducerId, is_known: bool) -> Result<(), CopyStatus> {
+        let (identity, partition) = (self.assignment.source.identity, self.assignment.source_partition);
         let (mut last, mut incarnation, mut newest) = (None, 0, 0);
         while incarnation < newest + EMPTY_INCARNATIONS_MAX && led.status().log_end > Offset::ZERO {
             incarnation += 1;
-            if let Some(found) = Last::of(led, producer_of(identity, partition, incarnation)).await? {
+            if let Some(found) = LastMerged::of(led, producer_of(identity, partition, incarnation)).await? {
                 (last, newest) = (Some(found), incarnation.min(INCARNATIONS_MAX));
             }
         }
         if last.is_none() && !is_known {
-            let end = self.stream.agreed.partition(self.assigned.partition).map(|it| it.archive.local_start);
-            last = Last::before(led, first, end.unwrap_or_default()).await?;
+            let end = self.stream.agreed.partition(self.assignment.partition).map(|it| it.archive.local_start);
+            last = LastMerged::before(led, first, end.unwrap_or_default()).await?;
         }
         let Some(last) = last else { return Ok(()) };
         let (mark, incarnation) = (last.mark(led).await?, incarnation_of(last.producer));
         let passed = |it: &mut StoredFeed| {
-            (it.has_begun, it.incarnation, it.passed_to, it.mark) = (true, incarnation, last.there.next().get(), mark)
+            (it.has_begun, it.incarnation, it.passed_to, it.mark) =
+                (true, incarnation, last.source_offset.next().get(), mark)
         };
-        self.note(passed).await.and(Err(waiting("the merge goes on behind the restored messages")))
+        self.update_progress(passed).await.and(Err(waiting("the merge goes on behind the restored messages")))
     }
 
     /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
-    async fn begin_anew(&self, mark: Option<CopyMark>) -> Result<Infallible, Trouble> {
-        let incarnation = self.notes().incarnation + 1;
-        self.note(|feed| {
-            (feed.incarnation, feed.after_time) = (incarnation, mark.map(|it| it.time).or(feed.after_time));
-            (feed.passed_from, feed.passed_to, feed.mark, feed.source_end) = (0, 0, None, 0);
-            (feed.objection, feed.accepted) = Default::default();
+    async fn start_new_incarnation(&self, mark: Option<CopyMark>) -> Result<Infallible, CopyStatus> {
+        let incarnation = self.progress().incarnation + 1;
+        self.update_progress(|progress| {
+            (progress.incarnation, progress.after_time) = (incarnation, mark.map(|it| it.time).or(progress.after_time));
+            (progress.passed_from, progress.passed_to, progress.mark, progress.source_end) = (0, 0, None, 0);
+            (progress.objection, progress.accepted) = Default::default();
         })
         .await?;
         Err(waiting("the merge begins anew"))
@@ -143,25 +161,25 @@ impl Feed {
 }
 
 impl Merge<'_> {
-    async fn store_round(&mut self, deliveries: &[Delivery]) -> Result<(), Trouble> {
-        let (mut batches, mut end, bytes_max) = (Vec::new(), self.next, self.feed.message_bytes_max());
-        for delivery in deliveries {
-            let (more, next) = (batches_of(delivery, end, bytes_max)?, Offset::new(delivery.piece.next));
+    async fn store_round(&mut self, pieces: &[ReceivedPiece]) -> Result<(), CopyStatus> {
+        let (mut batches, mut end, bytes_max) = (Vec::new(), self.next, self.fetcher.message_bytes_max());
+        for received in pieces {
+            let (more, next) = (verified_batches(received, end, bytes_max)?, Offset::new(received.piece.next));
             if more.is_empty() && next > end {
                 self.check_and_store(&std::mem::take(&mut batches), end).await?;
-                self.feed.miss(&(end..next)).await?;
+                self.fetcher.record_missed(&(end..next)).await?;
                 self.mark = None;
             }
             batches.extend(more);
             end = next;
         }
         self.check_and_store(&batches, end).await?;
-        deliveries.iter().for_each(|delivery| self.feed.on_stored(delivery, &batches));
+        pieces.iter().for_each(|received| self.fetcher.on_stored(received, &batches));
         Ok(())
     }
 
     /// Stores the batches up to `end`. If a publisher writes one of their keys meanwhile, they are judged again.
-    async fn store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
+    async fn store(&mut self, batches: &[Batch], end: Offset) -> Result<(), CopyStatus> {
         let mut filled = batches.iter().filter(|batch| batch.header().record_count > 0).map(Batch::header);
         if let Some(first) = filled.next() {
             let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
@@ -174,9 +192,9 @@ impl Merge<'_> {
                     return Err(waiting("an open transaction here has one of the keys"));
                 }
                 let _ = timeout(COMMIT_TIMEOUT, self.led.changed()).await;
-                self.after = Last::of(self.led, self.producer).await?.map(|last| last.there);
+                self.after = LastMerged::of(self.led, self.producer).await?.map(|last| last.source_offset);
             }
-            self.rivals.iter_mut().for_each(Rivals::end_round);
+            self.local_writes.iter_mut().for_each(LocalWrites::end_round);
         }
         self.mark = batches.last().zip(end.previous()).map(|(batch, last)| mark_in(batch, last)).or(self.mark);
         self.next = end;
@@ -184,48 +202,50 @@ impl Merge<'_> {
     }
 
     /// Stores the batches as far as they pass the stream's schema check.
-    async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), Trouble> {
-        let feed = self.feed;
-        if let Some(intake) = feed.schema_check()
-            && let Err(Unfinished { passed_to, trouble }) = Box::pin(feed.check_merged(intake, batches)).await
+    async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), CopyStatus> {
+        let fetcher = self.fetcher;
+        if let Some(intake) = fetcher.schema_check()
+            && let Err(IncompleteCheck { passed_to, status }) = Box::pin(fetcher.check_merged(intake, batches)).await
         {
             let offsets = self.next..passed_to;
             let passed: Result<Vec<Batch>, _> = batches.iter().filter_map(|it| it.part(&offsets).transpose()).collect();
-            let passed = passed.map_err(unusable)?;
+            let passed = passed.map_err(invalid_batch)?;
             self.store(&passed, passed_to).await?;
             if let Some(last) = passed.last() {
                 let bytes = passed.iter().map(|batch| batch.bytes().len() as u64).sum();
-                feed.gauge.lock().on_progress(
+                fetcher.stats.lock().on_progress(
                     passed_to,
                     bytes,
                     Some(last.header().latest_time()),
-                    feed.links.here().now(),
+                    fetcher.links.local().now(),
                 );
             }
-            return Err(trouble);
+            return Err(status);
         }
         self.store(batches, end).await
     }
 
     /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin
     /// time that the messages get.
-    async fn wait_for_clock(&self, theirs: Timestamp) -> Result<Timestamp, Trouble> {
-        let (clock, here) = (State::Clock.name(), self.feed.links.here());
-        if self.conflicts == Conflicts::All {
+    async fn wait_for_clock(&self, theirs: Timestamp) -> Result<Timestamp, CopyStatus> {
+        let (clock, here) = (State::Clock.name(), self.fetcher.links.local());
+        if self.conflicts == ConflictPolicy::All {
             return Ok(Timestamp::MAX);
         }
-        let notes = self.feed.notes();
+        let notes = self.fetcher.progress();
         if theirs.since(here.now()) > CLOCK_LEAD_MAX {
             if notes.accepted == clock {
                 return Ok(here.now());
             }
-            self.feed.note(|feed| clock.clone_into(&mut feed.objection)).await?;
-            let (theirs, own) = (shown_time(theirs), shown_time(here.now()));
+            self.fetcher.update_progress(|progress| clock.clone_into(&mut progress.objection)).await?;
+            let (theirs, own) = (format_time(theirs), format_time(here.now()));
             return Err(State::Clock
                 .because(format_args!("a message of the source has the time {theirs}, and here it is {own}")));
         }
         if notes.objection == clock || notes.accepted == clock {
-            self.feed.note(|feed| (feed.objection, feed.accepted) = Default::default()).await?;
+            self.fetcher
+                .update_progress(|progress| (progress.objection, progress.accepted) = Default::default())
+                .await?;
         }
         while theirs >= here.now() {
             sleep(theirs.since(here.now()).clamp(Duration::from_millis(1), CLOCK_LEAD_MAX)).await;
@@ -233,48 +253,58 @@ impl Merge<'_> {
         Ok(Timestamp::MAX)
     }
 
-    async fn try_to_store(&mut self, batches: &[Batch], since: Timestamp, latest: Timestamp) -> Result<bool, Trouble> {
-        if let Some(rivals) = &mut self.rivals {
-            rivals.catch_up(self.led, batches, since).await?;
+    async fn try_to_store(
+        &mut self,
+        batches: &[Batch],
+        since: Timestamp,
+        latest: Timestamp,
+    ) -> Result<bool, CopyStatus> {
+        if let Some(local_writes) = &mut self.local_writes {
+            local_writes.catch_up(self.led, batches, since).await?;
         }
-        let (feed, start) = (self.feed, self.after.map_or(self.next, |after| after.next().max(self.next)));
-        let is_compacted = feed.settings().compact_enabled;
-        let mut writer = MergeWriter::new(self.producer, feed.links.here().now(), is_compacted);
+        let (fetcher, start) = (self.fetcher, self.after.map_or(self.next, |after| after.next().max(self.next)));
+        let is_compacted = fetcher.settings().compact_enabled;
+        let mut writer = MergeWriter::new(self.producer, fetcher.links.local().now(), is_compacted);
         let (mut lost_count, mut reports) = (0, Vec::new());
         let mut origin_of = |record: &Record| {
-            let origin = Origin::new(self.link, feed.assigned.source_partition, record.offset, record.time.min(latest));
-            let keyed = self.rivals.as_ref().zip(record.key.as_ref());
-            let winner =
-                keyed.and_then(|(rivals, key)| rivals.index.winner_over(key, Version::new(origin.time, self.producer)));
+            let origin =
+                Origin::new(self.link, fetcher.assignment.source_partition, record.offset, record.time.min(latest));
+            let keyed = self.local_writes.as_ref().zip(record.key.as_ref());
+            let winner = keyed.and_then(|(local_writes, key)| {
+                local_writes.index.winner_over(key, Version::new(origin.time, self.producer))
+            });
             let Some(winner) = winner else { return Some(Bytes::from(origin.to_string())) };
             lost_count += 1;
-            reports.extend((self.conflicts == Conflicts::Report).then(|| self.report(record, origin, winner)));
+            reports.extend((self.conflicts == ConflictPolicy::Report).then(|| self.report(record, origin, winner)));
             None
         };
-        batches.iter().try_for_each(|batch| writer.add(batch, start, &mut origin_of)).map_err(unusable)?;
-        let (mut after, compared_end) = (self.after, self.rivals.as_ref().and_then(|rivals| rivals.end));
+        batches.iter().try_for_each(|batch| writer.add(batch, start, &mut origin_of)).map_err(invalid_batch)?;
+        let (mut after, compared_end) =
+            (self.after, self.local_writes.as_ref().and_then(|local_writes| local_writes.end));
         let with_terms = |batch: EncodedBatch| {
             let last = batch.producer().map(|it| merged_offset(it.epoch, it.base_sequence + batch.offset_count() - 1));
             CheckedBatch::merged(batch, MergeTerms { after: std::mem::replace(&mut after, last), compared_end })
         };
-        let merged = Vec::from_iter(writer.finish().map_err(unusable)?.into_iter().map(with_terms));
+        let merged = Vec::from_iter(writer.finish().map_err(invalid_batch)?.into_iter().map(with_terms));
         if !reports.is_empty() {
-            let name = feed.links.make_side_stream(&feed.stream, "conflicts").await?;
-            feed.links.here().publish(&name, PartitionId::default(), reports).await?;
+            let name = fetcher.links.ensure_side_stream(&fetcher.stream, "conflicts").await?;
+            fetcher.links.local().publish(&name, PartitionId::default(), reports).await?;
         }
-        match feed.append(merged).await? {
+        match fetcher.append(merged).await? {
             Err(PublishError::IncorrectOffset { .. }) => return Ok(false),
             stored => stored.map_err(not_stored)?,
         }
         self.after = after;
-        feed.gauge.lock().conflicts += lost_count;
+        fetcher.stats.lock().conflicts += lost_count;
         Ok(true)
     }
 
     /// A loser as the conflicts stream gets it. Its id keeps a second attempt from storing it again.
-    fn report(&self, loser: &Record, origin: Origin<'_>, winner: &Rival) -> Message {
+    fn report(&self, loser: &Record, origin: Origin<'_>, winner: &LocalWrite) -> Message {
         let own = || {
-            Origin::new("", self.feed.assigned.partition.get(), winner.offset, winner.version.time()).to_string().into()
+            Origin::new("", self.fetcher.assignment.partition.get(), winner.offset, winner.version.time())
+                .to_string()
+                .into()
         };
         let added = [
             (ORIGIN_HEADER, Bytes::from(origin.to_string())),
@@ -287,13 +317,16 @@ impl Merge<'_> {
         Message { key: loser.key.clone(), value: loser.value.clone(), headers }
     }
 
-    async fn note_passed(&self) -> Result<(), Trouble> {
+    async fn save_passed_range(&self) -> Result<(), CopyStatus> {
         let stored_to = self.after.map_or(Offset::ZERO, Offset::next);
         if self.next <= stored_to {
             return Ok(());
         }
-        self.feed
-            .note(|feed| (feed.passed_from, feed.passed_to, feed.mark) = (stored_to.get(), self.next.get(), self.mark))
+        self.fetcher
+            .update_progress(|progress| {
+                (progress.passed_from, progress.passed_to, progress.mark) =
+                    (stored_to.get(), self.next.get(), self.mark)
+            })
             .await
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use liftbridge_client::{Client, Code, RegisteredSchema, SchemaDefinition, SchemaError, SchemaName, SchemaSettings};
-use liftbridge_schemas::{Answer, Bundle, Find, Found, Schema, Stop};
+use liftbridge_schemas::{Bundle, LookupAnswer, ResolvedSchema, Schema, SchemaLookup, ValidateError};
 
 use crate::failure::Failure;
 
@@ -26,7 +26,7 @@ pub(crate) struct KnownSchemas {
 
 #[derive(Debug)]
 struct Known {
-    found: Result<Option<Arc<Found>>, SchemaError>,
+    found: Result<Option<Arc<ResolvedSchema>>, SchemaError>,
     expires: Option<Instant>,
 }
 
@@ -45,7 +45,10 @@ impl KnownSchemas {
     }
 
     /// Repeats `work` until it has all schemas that it needs. The error says why there is no result.
-    pub(crate) async fn give_to<T>(&mut self, work: impl Fn(&dyn Find) -> Result<T, Stop>) -> Result<T, String> {
+    pub(crate) async fn give_to<T>(
+        &mut self,
+        work: impl Fn(&dyn SchemaLookup) -> Result<T, ValidateError>,
+    ) -> Result<T, String> {
         (self.began, self.outage) = (Instant::now(), None);
         if self.answers.len() >= NAMES_MAX {
             self.answers.clear();
@@ -53,8 +56,8 @@ impl KnownSchemas {
         loop {
             let name = match work(self) {
                 Ok(result) => return Ok(result),
-                Err(Stop::Misfit(reason)) => return Err(reason),
-                Err(Stop::Needs(name)) => name,
+                Err(ValidateError::Mismatch(reason)) => return Err(reason),
+                Err(ValidateError::NeedsLookup(name)) => name,
             };
             if let Some(Known { found: Err(error), .. }) = self.current(&name) {
                 let reason = format!("cannot get {name}: {error}");
@@ -77,12 +80,17 @@ impl KnownSchemas {
         self.answers.get(name).filter(|known| known.expires.is_none_or(|expires| expires > self.began))
     }
 
-    async fn load(&self, name: &SchemaName) -> Result<Option<Arc<Found>>, SchemaError> {
+    async fn load(&self, name: &SchemaName) -> Result<Option<Arc<ResolvedSchema>>, SchemaError> {
         let Some(RegisteredSchema { id, definition, mut versions, .. }) = find_schema(&self.client, name).await? else {
             return Ok(None);
         };
         versions.sort();
-        Ok(Some(Arc::new(Found { id, versions, deleted_in: Vec::new(), schema: self.compile(definition).await? })))
+        Ok(Some(Arc::new(ResolvedSchema {
+            id,
+            versions,
+            deleted_in: Vec::new(),
+            schema: self.compile(definition).await?,
+        })))
     }
 
     /// The inner error says why the schema cannot be used.
@@ -98,9 +106,9 @@ impl KnownSchemas {
     }
 }
 
-impl Find for KnownSchemas {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
-        Some(Answer { found: self.current(name)?.found.as_ref().ok()?.clone(), is_fresh: true })
+impl SchemaLookup for KnownSchemas {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
+        Some(LookupAnswer { found: self.current(name)?.found.as_ref().ok()?.clone(), is_fresh: true })
     }
 }
 

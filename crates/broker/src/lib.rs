@@ -155,7 +155,7 @@ pub use requests::{
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};
-pub use schemas::{ChangeSchemas, Checked, ChosenSubject, Decoding, Intake, SubjectVersions};
+pub use schemas::{ChangeSchemas, Checked, ChosenSubject, Decoding, SchemaChecker, SubjectVersions};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 // The parts of a `Delivery`, for crates that do not depend on the commit log.

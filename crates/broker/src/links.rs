@@ -30,7 +30,7 @@ use crate::node::Node;
 use crate::peers::calls::AskLinks;
 use crate::read::{LedPartition, NotLed};
 use crate::requests::{Fetch, FetchError, Fetched};
-use crate::schemas::{ChangeSchemas, Intake};
+use crate::schemas::{ChangeSchemas, SchemaChecker};
 use crate::streams::Inflow;
 
 /// How long this server may need to carry out a change that another one has committed.
@@ -181,10 +181,10 @@ impl LinkCalls<'_> {
     }
 
     /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
-    pub fn schema_check(self, link: &str, stream: StreamId) -> Option<Intake> {
+    pub fn schema_check(self, link: &str, stream: StreamId) -> Option<SchemaChecker> {
         // Each link has its own turns in the compute pool. An operator has chosen the merge, so it needs no right.
         let owner = Owner::user(&format!("{}{link}", Identity::LINK_PREFIX));
-        Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
+        SchemaChecker::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
     }
 
     /// The stream `__schemas`. It is created if necessary.

@@ -1,8 +1,8 @@
 //! What one server holds of schemas: its copy of the cluster's registry, and the schemas that it has compiled.
 
+mod cache;
 mod compiled;
-mod known;
-mod own_copy;
+mod registry_copy;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -11,14 +11,14 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
 use liftbridge_pool::{Claim, Pool, Purpose};
-use liftbridge_schemas::Found;
+use liftbridge_schemas::ResolvedSchema;
 use liftbridge_types::{RegisteredSchema, SchemaName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::compiled::Compiled;
-pub(crate) use self::known::Known;
-pub(crate) use self::own_copy::{Followed, MEMORY, OwnCopy, Round};
+pub(crate) use self::cache::LookupCache;
+use self::compiled::CompiledSchemas;
+pub(crate) use self::registry_copy::{AppliedRecords, MEMORY, ReadRound, RegistryCopy};
 
 /// How many requests an outside registry gets at a time for one user, and how many more for the others.
 const REQUESTS_MAX: usize = 12;
@@ -76,7 +76,7 @@ pub struct SchemasConfig {
     /// The most memory of the own registry.
     pub bytes_max: u64,
     /// Whether a message is stored unchecked while the registry does not answer.
-    pub accepts_unjudged: bool,
+    pub accepts_unchecked: bool,
     /// Whether registering needs the right to alter the stream. Otherwise publishers may.
     pub only_managers_register: bool,
 }
@@ -84,7 +84,7 @@ pub struct SchemasConfig {
 impl Default for SchemasConfig {
     fn default() -> Self {
         let source = RegistrySource::default();
-        Self { source, bytes_max: 128 * 1024 * 1024, accepts_unjudged: false, only_managers_register: false }
+        Self { source, bytes_max: 128 * 1024 * 1024, accepts_unchecked: false, only_managers_register: false }
     }
 }
 
@@ -92,7 +92,7 @@ impl Default for SchemasConfig {
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) began: Instant,
-    pub(crate) result: Result<Option<Arc<Found>>, String>,
+    pub(crate) result: Result<Option<Arc<ResolvedSchema>>, String>,
 }
 
 /// The last question about a name. It is locked during the next one.
@@ -103,17 +103,17 @@ pub(crate) type LastAttempt = Arc<tokio::sync::Mutex<Option<Attempt>>>;
 pub(crate) struct Lookup {
     pub(crate) last: LastAttempt,
     /// It counts for the user who has asked first.
-    pub(crate) _place: Claim,
+    pub(crate) _permit: Claim,
 }
 
 #[derive(Debug)]
 pub(crate) struct SchemaState {
     pub(crate) config: SchemasConfig,
-    pub(crate) copy: OwnCopy,
-    pub(crate) known: Mutex<Known>,
-    pub(crate) compiled: Mutex<Compiled>,
+    pub(crate) copy: RegistryCopy,
+    pub(crate) cache: Mutex<LookupCache>,
+    pub(crate) compiled: Mutex<CompiledSchemas>,
     pub(crate) lookups: Mutex<BTreeMap<SchemaName, Lookup>>,
-    pub(crate) lookup_places: Pool,
+    pub(crate) lookup_permits: Pool,
     pub(crate) requests: Pool,
     /// It has one place, so that this server's changes do not spoil each other's offsets. Users take turns at it.
     pub(crate) writing: Pool,
@@ -129,11 +129,11 @@ impl SchemaState {
     pub(crate) fn new(config: SchemasConfig) -> Self {
         Self {
             config,
-            copy: OwnCopy::default(),
-            known: Mutex::default(),
+            copy: RegistryCopy::default(),
+            cache: Mutex::default(),
             compiled: Mutex::default(),
             lookups: Mutex::default(),
-            lookup_places: Pool::of_places(LOOKUPS, LOOKUPS_MAX),
+            lookup_permits: Pool::of_places(LOOKUPS, LOOKUPS_MAX),
             requests: Pool::new(LOOKUPS, REQUESTS_MAX, RESERVED_REQUESTS),
             writing: Pool::new(WRITING, 1, 0),
             may_have_outage: AtomicBool::new(false),

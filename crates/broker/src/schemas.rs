@@ -1,16 +1,16 @@
 //! The registry of schemas, and the checks of messages.
 //!
-//! `following` keeps this server's copy of `__schemas`, and `changing` appends to that stream. `asking` gets one schema
-//! from that copy or from an outside registry. `lookups` has the answers for one request, and `intake` judges by them.
+//! `following` keeps this server's copy of `__schemas`, and `changing` appends to it. `resolving` gets a schema
+//! from that copy or from an outside registry. `lookups` has the answers for one request, and `checker` uses them.
 
-mod asking;
 mod changing;
+mod checker;
 mod decoding;
 mod following;
-mod intake;
 mod lookups;
+mod progress;
+mod resolving;
 mod rights;
-mod walk;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use liftbridge_schemas::{Code, Registry, RegistryError};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{SchemaSettings, StreamName, TopicConfigs};
 
-pub use self::asking::SubjectVersions;
 pub use self::changing::ChangeSchemas;
+pub(crate) use self::checker::NotPassed;
+pub use self::checker::{Checked, SchemaChecker};
 pub use self::decoding::Decoding;
 pub(crate) use self::following::follow_schemas;
-pub(crate) use self::intake::Unready;
-pub use self::intake::{Checked, Intake};
-pub(crate) use self::walk::Walk;
+pub(crate) use self::progress::CheckProgress;
+pub use self::resolving::SubjectVersions;
 use crate::broker::SchemaCalls;
 use crate::node::Node;
 use crate::schema_state::{RegistrySource, SchemasConfig};
@@ -54,7 +54,7 @@ impl<'a> SchemaCalls<'a> {
     ///
     /// # Errors
     /// When the cluster's own registry is not in use.
-    pub fn registry_at_hand(self, _request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
+    pub fn local_registry(self, _request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
         self.check_internal()?;
         Ok(Arc::clone(&self.node.schemas.copy.followed.lock().registry))
     }
@@ -65,7 +65,7 @@ impl<'a> SchemaCalls<'a> {
     /// Also when that cannot be known now.
     pub async fn registry(self, request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
         self.catch_up().await?;
-        self.registry_at_hand(request)
+        self.local_registry(request)
     }
 
     /// The topic configs about checks that a stream has. `None` if there is no such stream.

@@ -118,8 +118,7 @@ impl Caller {
     /// See [`Self::registry`].
     pub async fn registry_with(&self, broker: &Broker, name: &SchemaName) -> Result<View, RegistryError> {
         if name.subject().is_none() {
-            let at_hand =
-                View::new(broker.schemas().registry_at_hand(&self.ask_about(None)?)?, self.may_read_subject());
+            let at_hand = View::new(broker.schemas().local_registry(&self.ask_about(None)?)?, self.may_read_subject());
             if at_hand.schema(name).is_ok() {
                 return Ok(at_hand);
             }

@@ -5,7 +5,6 @@
 
 mod body;
 mod expansion;
-mod fitting;
 mod held;
 mod idempotency;
 mod payment;
@@ -13,6 +12,7 @@ mod plan;
 mod report;
 mod routing;
 mod row_ledger;
+mod row_schema;
 mod storing;
 
 use std::pin::pin;
@@ -34,8 +34,6 @@ use super::parameters::{Known, header_text};
 use super::refusal::{Code, Refusal, json_line};
 use crate::metric_names::HTTP_ROWS;
 pub(super) use body::{RequestBody, SmallBody};
-use fitting::Fitting;
-pub(super) use fitting::encode_message;
 use held::HeldBody;
 pub(super) use idempotency::Idempotency;
 use payment::Payment;
@@ -43,6 +41,8 @@ pub(super) use plan::{Plan, precision};
 pub(super) use report::Report;
 use routing::Routing;
 pub(super) use routing::partition_of_key;
+use row_schema::RowSchema;
+pub(super) use row_schema::encode_message;
 use storing::Storing;
 pub(super) use storing::publish_of;
 
@@ -97,7 +97,7 @@ pub(super) async fn ingest(
     let caller: Caller = api.caller(&asker).await?;
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
-    let mut fitting = Fitting::new(&caller, &stream, plan).await?;
+    let mut row_schema = RowSchema::new(&caller, &stream, plan).await?;
     caller.wait_for_turn(Limit::Produce).await?;
     let mut payment = Payment::new(&caller);
     let held = HeldBody::read(api, asker.visitor()?, caller.gate.owner(), body)
@@ -115,8 +115,8 @@ pub(super) async fn ingest(
     let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
     // A quota needs the size of the rows in advance.
     if is_checked || (held.is_whole && caller.gate.quota(Limit::Produce).is_some()) {
-        let (mut parser, sender) = (fitting.parser(plan), (body.sent_bytes(), caller.gate.owner()));
-        let checked = check_rows(plan, routing, &held, &mut parser, &mut fitting, sender).await;
+        let (mut parser, sender) = (row_schema.parser(plan), (body.sent_bytes(), caller.gate.owner()));
+        let checked = check_rows(plan, routing, &held, &mut parser, &mut row_schema, sender).await;
         let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
         if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {
             payment.pay_refused(bytes);
@@ -126,10 +126,10 @@ pub(super) async fn ingest(
         payment.pay_whole(&caller, bytes).await?;
     }
     let mut storing = Storing::new(api, &caller, &stream, plan, payment);
-    let mut parser = fitting.parser(plan);
-    let passed = pass_rows(&mut parser, &mut fitting, routing, &mut held, body, &mut storing).await;
+    let mut parser = row_schema.parser(plan);
+    let passed = pass_rows(&mut parser, &mut row_schema, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
-    report.schema_id = fitting.schema_id();
+    report.schema_id = row_schema.schema_id();
     report.columns = parser.columns().map(<[String]>::to_vec);
     count_rows("published", report.published - report.duplicates);
     count_rows("bad", report.refused.count);
@@ -151,7 +151,7 @@ async fn check_rows(
     routing: Routing<'_>,
     held: &HeldBody,
     parser: &mut Parser,
-    fitting: &mut Fitting,
+    row_schema: &mut RowSchema,
     (sent_bytes, owner): (u64, &Owner),
 ) -> Result<(), Refusal> {
     let too_many =
@@ -163,7 +163,7 @@ async fn check_rows(
     for piece in held.pieces().map(Some).chain([None]) {
         feed(parser, piece);
         while let Some(row) =
-            if fitting.has_checks() { fitting.next_row(routing, parser).await? } else { routing.next_row(parser) }
+            if row_schema.has_checks() { row_schema.next_row(routing, parser).await? } else { routing.next_row(parser) }
         {
             expansion::check(parser, sent_bytes, owner)?;
             match row {
@@ -178,7 +178,7 @@ async fn check_rows(
         }
     }
     if !plan.skips_bad_rows {
-        fitting.end_rehearsal();
+        row_schema.end_dry_run();
     }
     if plan.lists_offsets && count > LISTED_OFFSETS_MAX { Err(too_many()) } else { Ok(()) }
 }
@@ -186,7 +186,7 @@ async fn check_rows(
 /// Hands the rows of the held pieces to the broker, and then those of the rest of the body.
 async fn pass_rows(
     parser: &mut Parser,
-    fitting: &mut Fitting,
+    row_schema: &mut RowSchema,
     routing: Routing<'_>,
     held: &mut HeldBody,
     body: &mut RequestBody,
@@ -209,7 +209,7 @@ async fn pass_rows(
         feed(parser, piece.as_deref());
         storing.follow(parser, body.sent_bytes()).await?;
         while let Some(row) =
-            if fitting.has_checks() { fitting.next_row(routing, parser).await? } else { routing.next_row(parser) }
+            if row_schema.has_checks() { row_schema.next_row(routing, parser).await? } else { routing.next_row(parser) }
         {
             storing.follow(parser, body.sent_bytes()).await?;
             storing.add(row).await?;

@@ -232,9 +232,9 @@ impl From<KafkaRefusal> for Failure {
                 Self { records: offences.iter().filter_map(named).collect(), ..first.into() }
             }
             KafkaRefusal::Schema(ref refused) => {
-                let misfits = refused.iter().filter(|it| matches!(it.refusal, PublishError::Schema { .. }));
+                let mismatches = refused.iter().filter(|it| matches!(it.refusal, PublishError::Schema { .. }));
                 let records =
-                    Vec::from_iter(misfits.map(|it| BadRecord { index: it.index, text: it.refusal.to_string() }));
+                    Vec::from_iter(mismatches.map(|it| BadRecord { index: it.index, text: it.refusal.to_string() }));
                 match records.first() {
                     Some(first) => Self { text: Some(first.text.clone()), code: Code::INVALID_RECORD, records },
                     // The registry does not answer. Every producer sends its batch again after this code.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thiserror::Error;
 
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 
 /// The steps of one call. Only one thread spends them at a time, but the callbacks of libraries must be `Sync`.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Budget {
     }
 }
 
-impl From<Exhausted> for Misfit {
+impl From<Exhausted> for Mismatch {
     fn from(exhausted: Exhausted) -> Self {
         Self::new(exhausted)
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use liftbridge_types::{SchemaDefinition, SubjectVersion};
 
 use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_DEPTH_MAX, BUNDLE_SCHEMAS_MAX, TEXT_BYTES_MAX};
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// A schema, while its references are gathered.
 #[derive(Clone, Debug)]

@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::budget::Budget;
 use crate::limits::{COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX};
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 
 /// A step of a comparison is worth so many steps of a [`Budget`].
 const BUDGET_STEPS: usize = 32;
 
 /// Whether one schema reads another. The outer error means that the comparison has no result.
-pub(crate) type Verdict = Result<Result<(), Misfit>, InvalidSchema>;
+pub(crate) type Verdict = Result<Result<(), Mismatch>, InvalidSchema>;
 
 /// Numbers that stand for a reader's type and a writer's type.
 pub(crate) type Pair = [usize; 2];
 
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
-    failed: BTreeMap<Pair, Misfit>,
+    failed: BTreeMap<Pair, Mismatch>,
     assumed: BTreeSet<Pair>,
     step_count: usize,
     depth: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Comparison {
 
 impl Comparison {
     /// Counts its work in `total`.
-    pub(crate) fn run(total: &Budget, compare: impl Fn(&mut Self) -> Result<(), Misfit>) -> Verdict {
+    pub(crate) fn run(total: &Budget, compare: impl Fn(&mut Self) -> Result<(), Mismatch>) -> Verdict {
         let mut comparison = Self::default();
         loop {
             let failed_before = comparison.failed.len();
@@ -51,22 +51,22 @@ impl Comparison {
     pub(crate) fn once(
         &mut self,
         pair: Pair,
-        compare: impl FnOnce(&mut Self) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        compare: impl FnOnce(&mut Self) -> Result<(), Mismatch>,
+    ) -> Result<(), Mismatch> {
         self.step()?;
-        if let Some(misfit) = self.failed.get(&pair) {
-            return Err(misfit.clone());
+        if let Some(mismatch) = self.failed.get(&pair) {
+            return Err(mismatch.clone());
         }
         if !self.assumed.insert(pair) {
             return Ok(());
         }
-        let Err(misfit) = self.deeper(compare) else { return Ok(()) };
-        self.steps(misfit.memory_bytes() / 160)?;
-        self.failed.insert(pair, misfit.clone());
-        Err(misfit)
+        let Err(mismatch) = self.deeper(compare) else { return Ok(()) };
+        self.steps(mismatch.memory_bytes() / 160)?;
+        self.failed.insert(pair, mismatch.clone());
+        Err(mismatch)
     }
 
-    pub(crate) fn deeper(&mut self, compare: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
+    pub(crate) fn deeper(&mut self, compare: impl FnOnce(&mut Self) -> Result<(), Mismatch>) -> Result<(), Mismatch> {
         if self.depth == COMPARISON_DEPTH_MAX {
             self.step_count = COMPARISON_STEPS_MAX;
         }
@@ -78,13 +78,13 @@ impl Comparison {
     }
 
     /// Counts some work. Once this fails, every later step fails too.
-    pub(crate) fn step(&mut self) -> Result<(), Misfit> {
+    pub(crate) fn step(&mut self) -> Result<(), Mismatch> {
         self.steps(1)
     }
 
     /// The same for work that grows with a name or a list.
-    pub(crate) fn steps(&mut self, count: usize) -> Result<(), Misfit> {
+    pub(crate) fn steps(&mut self, count: usize) -> Result<(), Mismatch> {
         self.step_count = self.step_count.saturating_add(count);
-        if self.step_count > COMPARISON_STEPS_MAX { Err(Misfit::new("too complex")) } else { Ok(()) }
+        if self.step_count > COMPARISON_STEPS_MAX { Err(Mismatch::new("too complex")) } else { Ok(()) }
     }
 }

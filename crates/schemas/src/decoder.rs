@@ -5,10 +5,10 @@ use std::sync::Arc;
 use liftbridge_types::{SchemaCheck, SchemaName, SchemaType};
 
 use crate::data_type::DataType;
-use crate::finding::{Find, Found, Stop};
 use crate::framing::Part;
-use crate::judge::PartRule;
 use crate::language::RecordType;
+use crate::lookup::{ResolvedSchema, SchemaLookup, ValidateError};
+use crate::validator::PartRule;
 
 /// A value as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,10 +37,10 @@ impl Decoder {
     /// Asks only for the first schema that [`Self::decode`] needs, which is cheap.
     ///
     /// # Errors
-    /// See [`Stop`].
-    pub fn prepare(&self, value: Part<'_>, answers: &dyn Find) -> Result<(), Stop> {
+    /// See [`ValidateError`].
+    pub fn prepare(&self, value: Part<'_>, answers: &dyn SchemaLookup) -> Result<(), ValidateError> {
         match (value.schema_name(), &self.plain) {
-            (Some(name), _) => Found::named(&name, answers).map(drop),
+            (Some(name), _) => ResolvedSchema::named(&name, answers).map(drop),
             (None, Some(rule)) => {
                 let latest = rule.latest(answers)?;
                 // Only Protobuf may need earlier versions.
@@ -66,27 +66,31 @@ impl Decoder {
     /// The type of the values that were decoded with this schema and record.
     ///
     /// # Errors
-    /// See [`Stop`].
-    pub fn data_type(schema_id: i32, record: RecordType, answers: &dyn Find) -> Result<DataType, Stop> {
-        Ok(Found::named(&SchemaName::Id(schema_id), answers)?.compiled()?.data_type(record))
+    /// See [`ValidateError`].
+    pub fn data_type(
+        schema_id: i32,
+        record: RecordType,
+        answers: &dyn SchemaLookup,
+    ) -> Result<DataType, ValidateError> {
+        Ok(ResolvedSchema::named(&SchemaName::Id(schema_id), answers)?.compiled()?.data_type(record))
     }
 
     /// One value.
     ///
     /// # Errors
-    /// See [`Stop`].
-    pub fn decode(&self, value: Part<'_>, answers: &dyn Find) -> Result<Decoded, Stop> {
+    /// See [`ValidateError`].
+    pub fn decode(&self, value: Part<'_>, answers: &dyn SchemaLookup) -> Result<Decoded, ValidateError> {
         let Some(framed) = value.framed() else {
             let rule = self.plain.as_ref().ok_or_else(|| value.unnamed("value", ""))?;
             return rule.with_versions(&*rule.latest(answers)?, answers, |schema_id, schema, record| {
                 Ok(Decoded { schema_id, record, json: schema.decode(record, value.bytes)? })
             });
         };
-        let found = Found::named(&framed.name, answers)?;
+        let found = ResolvedSchema::named(&framed.name, answers)?;
         let schema = found.compiled()?;
         let decoded = framed
             .open(schema)
             .and_then(|(record, data)| Ok(Decoded { schema_id: found.id, record, json: schema.decode(record, data)? }));
-        decoded.map_err(|it| Stop::Misfit(it.under(&framed.name)))
+        decoded.map_err(|it| ValidateError::Mismatch(it.under(&framed.name)))
     }
 }

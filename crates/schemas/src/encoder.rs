@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use liftbridge_types::{Header, SchemaCheck, SchemaName, SubjectVersion};
 
-use crate::finding::{Find, Found, Stop};
 use crate::framing::{VALUE_ID_HEADER, prefix};
-use crate::judge::PartRule;
 use crate::language::RecordType;
-use crate::misfit::Misfit;
+use crate::lookup::{ResolvedSchema, SchemaLookup, ValidateError};
+use crate::mismatch::Mismatch;
 use crate::row::RowRules;
 use crate::schema::Schema;
+use crate::validator::PartRule;
 
 /// Which schema a sender wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct Encoder {
     schema: Arc<Schema>,
     record: RecordType,
     prefix: Vec<u8>,
-    keeps_misfits: bool,
+    keeps_mismatches: bool,
 }
 
 impl EncoderChoice {
@@ -46,28 +46,29 @@ impl Encoder {
     /// The encoder for a stream with this rule.
     ///
     /// # Errors
-    /// See [`Stop`].
-    pub fn new(rule: &PartRule, choice: &EncoderChoice, answers: &dyn Find) -> Result<Self, Stop> {
+    /// See [`ValidateError`].
+    pub fn new(rule: &PartRule, choice: &EncoderChoice, answers: &dyn SchemaLookup) -> Result<Self, ValidateError> {
         let message = choice.message.as_deref();
         if rule.names_record() && message.is_none() {
-            return Err(Stop::Misfit(
+            return Err(ValidateError::Mismatch(
                 "the subject depends on the record: name it with the option `message`, or send an encoded value"
                     .to_owned(),
             ));
         }
         let (subject, has_id) = (rule.subject(message.unwrap_or_default()), rule.check != SchemaCheck::Plain);
         let is_named = has_id || choice.version.is_some();
-        let found = if is_named { Found::named(&choice.name(rule), answers)? } else { rule.latest(answers)? };
+        let found = if is_named { ResolvedSchema::named(&choice.name(rule), answers)? } else { rule.latest(answers)? };
         let schema = Arc::clone(found.compiled()?);
-        let record = schema.record_named(message).map_err(|it| Stop::Misfit(it.under(found.label(&subject))))?;
+        let record =
+            schema.record_named(message).map_err(|it| ValidateError::Mismatch(it.under(found.label(&subject))))?;
         let prefix = if has_id { prefix(found.id, &schema, record) } else { Vec::new() };
-        Ok(Self { id: found.id, schema, record, prefix, keeps_misfits: false })
+        Ok(Self { id: found.id, schema, record, prefix, keeps_mismatches: false })
     }
 
     /// For a stream that only counts failures: a row that does not fit stays JSON, and the stream's check counts it.
     #[must_use]
-    pub fn keeping_misfits(self, keeps_misfits: bool) -> Self {
-        Self { keeps_misfits, ..self }
+    pub fn keeping_mismatches(self, keeps_mismatches: bool) -> Self {
+        Self { keeps_mismatches, ..self }
     }
 
     /// Whether even a short row can take long.
@@ -85,15 +86,15 @@ impl Encoder {
     ///
     /// # Errors
     /// When the row does not fit. Nothing is changed then.
-    pub fn encode(&self, row: &mut Vec<u8>, headers: &mut Vec<Header>, rules: RowRules) -> Result<(), Misfit> {
+    pub fn encode(&self, row: &mut Vec<u8>, headers: &mut Vec<Header>, rules: RowRules) -> Result<(), Mismatch> {
         let mut value = Vec::with_capacity(self.prefix.len() + row.len());
         value.extend_from_slice(&self.prefix);
-        let text = str::from_utf8(row).map_err(|_| Misfit::new("the row is not UTF-8"));
+        let text = str::from_utf8(row).map_err(|_| Mismatch::new("the row is not UTF-8"));
         let encoded = text.and_then(|text| self.schema.encode(self.record, text, rules, &mut value));
         match encoded.and_then(|()| self.schema.fill_empty(self.record, &mut value)) {
             Ok(()) => *row = value,
-            Err(_) if self.keeps_misfits => return Ok(()),
-            Err(misfit) => return Err(misfit),
+            Err(_) if self.keeps_mismatches => return Ok(()),
+            Err(mismatch) => return Err(mismatch),
         }
         headers.retain(|header| header.name != VALUE_ID_HEADER);
         Ok(())

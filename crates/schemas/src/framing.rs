@@ -7,10 +7,10 @@
 
 use liftbridge_types::SchemaName;
 
-use crate::finding::Stop;
 use crate::input::Input;
 use crate::language::RecordType;
-use crate::misfit::Misfit;
+use crate::lookup::ValidateError;
+use crate::mismatch::Mismatch;
 use crate::schema::Schema;
 
 /// The header that names the schema of a value. It wins over the value's first bytes.
@@ -56,8 +56,8 @@ impl<'a> Part<'a> {
     }
 
     /// Why it names no schema. `what` is `value` or `key`.
-    pub(crate) fn unnamed(self, what: &str, advice: &str) -> Stop {
-        Stop::Misfit(match (self.header, self.bytes.first()) {
+    pub(crate) fn unnamed(self, what: &str, advice: &str) -> ValidateError {
+        ValidateError::Mismatch(match (self.header, self.bytes.first()) {
             (Some(_), _) => format!("the header `__{what}_schema_id` has no schema id"),
             (None, None | Some(0)) => format!("the {what} is too short for a schema id{advice}"),
             (None, Some(first)) => {
@@ -70,7 +70,7 @@ impl<'a> Part<'a> {
 impl<'a> Framed<'a> {
     /// The type of the record, and its data.
     #[inline]
-    pub(crate) fn open(&self, schema: &Schema) -> Result<(RecordType, &'a [u8]), Misfit> {
+    pub(crate) fn open(&self, schema: &Schema) -> Result<(RecordType, &'a [u8]), Mismatch> {
         let mut input = Input(self.rest);
         Ok((schema.read_record_type(&mut input)?, self.apart.unwrap_or(input.0)))
     }

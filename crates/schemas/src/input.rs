@@ -1,7 +1,7 @@
 //! Reads the bytes of one value. Avro and Protobuf have the same varints.
 
 use crate::limits::{DEPTH_MAX, ITEMS_MAX};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The bytes that are not read yet.
 #[derive(Debug)]
@@ -9,32 +9,32 @@ pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Input<'a> {
     #[inline]
-    pub(crate) fn take(&mut self, count: u64) -> Result<&'a [u8], Misfit> {
+    pub(crate) fn take(&mut self, count: u64) -> Result<&'a [u8], Mismatch> {
         let taken = usize::try_from(count).ok().and_then(|count| self.0.split_off(..count));
         taken.ok_or_else(too_short)
     }
 
     #[inline]
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Misfit> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Mismatch> {
         let (bytes, rest) = self.0.split_first_chunk().ok_or_else(too_short)?;
         self.0 = rest;
         Ok(*bytes)
     }
 
     #[inline]
-    pub(crate) fn text(&mut self, count: u64) -> Result<&'a str, Misfit> {
-        str::from_utf8(self.take(count)?).map_err(|_| Misfit::new("the text is not UTF-8"))
+    pub(crate) fn text(&mut self, count: u64) -> Result<&'a str, Mismatch> {
+        str::from_utf8(self.take(count)?).map_err(|_| Mismatch::new("the text is not UTF-8"))
     }
 
     /// Like [`Self::text`]. Short texts are mostly ASCII, which is faster to see.
     #[inline]
-    pub(crate) fn pass_text(&mut self, count: u64) -> Result<(), Misfit> {
+    pub(crate) fn skip_text(&mut self, count: u64) -> Result<(), Mismatch> {
         let bytes = self.take(count)?;
         if bytes.is_ascii() { Ok(()) } else { Input(bytes).text(count).map(drop) }
     }
 
     #[inline]
-    pub(crate) fn varint(&mut self) -> Result<u64, Misfit> {
+    pub(crate) fn varint(&mut self) -> Result<u64, Mismatch> {
         let mut number = 0;
         for group in 0..10 {
             let [byte] = self.array()?;
@@ -43,18 +43,18 @@ impl<'a> Input<'a> {
                 return Ok(number);
             }
         }
-        Err(Misfit::new("a number has more than 64 bits"))
+        Err(Mismatch::new("a number has more than 64 bits"))
     }
 
     #[inline]
-    pub(crate) fn zigzag(&mut self) -> Result<i64, Misfit> {
+    pub(crate) fn zigzag(&mut self) -> Result<i64, Mismatch> {
         let number = self.varint()?;
         Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
     }
 }
 
-fn too_short() -> Misfit {
-    Misfit::new("the bytes end too early")
+fn too_short() -> Mismatch {
+    Mismatch::new("the bytes end too early")
 }
 
 pub(crate) fn write_zigzag(number: i64, bytes: &mut Vec<u8>) {
@@ -72,12 +72,12 @@ pub(crate) struct Items(u32);
 impl Items {
     /// Counts an item that is nested so deep.
     #[inline]
-    pub(crate) fn count(&mut self, depth: usize) -> Result<(), Misfit> {
+    pub(crate) fn count(&mut self, depth: usize) -> Result<(), Mismatch> {
         self.0 = self.0.saturating_add(1);
         match (self.are_too_many(), depth > DEPTH_MAX) {
             (false, false) => Ok(()),
-            (true, _) => Err(Misfit::too_many_items()),
-            (_, true) => Err(Misfit::too_deep()),
+            (true, _) => Err(Mismatch::too_many_items()),
+            (_, true) => Err(Mismatch::too_deep()),
         }
     }
 

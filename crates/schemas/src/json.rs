@@ -3,13 +3,13 @@
 mod checker;
 mod compatibility;
 mod compile_cost;
+mod cost_estimate;
 mod documents;
 mod encode;
 mod meter;
 mod pattern;
 mod pattern_cost;
 mod size;
-mod survey;
 mod table_cost;
 #[cfg(test)]
 mod tests;
@@ -25,8 +25,8 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use self::checker::Checker;
+use self::cost_estimate::CostEstimate;
 use self::documents::Documents;
-use self::survey::Survey;
 use self::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::bundle::Import;
@@ -34,7 +34,7 @@ use crate::data_type::{DataType, TypeWalk};
 use crate::input::Items;
 use crate::language::Forms;
 use crate::limits::{JSON_BYTES_MAX, VALUE_STEPS_MAX};
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 use crate::row::Cell;
 
 /// With more steps for tables, the first check can take long.
@@ -64,27 +64,27 @@ impl JsonSchema {
 
     fn build(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
         let (documents, applied) = Documents::parse(text, imports, budget)?;
-        let survey = Survey::of(documents.roots(), budget)?;
-        let depth_max = work::depth_max(survey.chain_length(applied.height))?;
+        let estimate = CostEstimate::of(documents.roots(), budget)?;
+        let depth_max = work::depth_max(estimate.chain_length(applied.height))?;
         // A schema that gets this error is not compiled, so the two costs do not add up.
         Budget::new(budget.steps_max).spend(compile_cost::error_bytes(documents.root().value, 0))?;
         let late_steps = documents.roots().map(|root| table_cost::spend(root, budget)).sum::<Result<usize, _>>()?;
-        if !imports.is_empty() || survey.may_compile_twice() {
-            let trial = compile_cost::try_out(&documents, &survey, budget);
+        if !imports.is_empty() || estimate.may_compile_twice() {
+            let dry_run = compile_cost::dry_run(&documents, &estimate, budget);
             budget.check()?;
-            // The text of the error would show the changes of the trial.
-            trial.map_err(|it| InvalidSchema::new(at_its_field(Misfit::new(it.masked_with("the value")), &it)))?;
+            // The text of the error would show the changes of the dry run.
+            dry_run.map_err(|it| InvalidSchema::new(at_its_field(Mismatch::new(it.masked_with("the value")), &it)))?;
         }
         let is_quick = late_steps <= QUICK_LATE_STEPS_MAX
-            && !survey.backtracks()
-            && !survey.has_unknown_references()
-            && weight::is_quick(documents.root(), &survey, budget);
+            && !estimate.backtracks()
+            && !estimate.has_unknown_references()
+            && weight::is_quick(documents.root(), &estimate, budget);
         let built = match is_quick {
-            true => Checker::quick(&documents, &survey),
-            false => Checker::costly(&documents, &survey, survey.prices(applied)),
+            true => Checker::quick(&documents, &estimate),
+            false => Checker::costly(&documents, &estimate, estimate.step_costs(applied)),
         };
-        let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Misfit::new(&error), &error)))?;
-        Ok(Self { documents, checker, depth_max, pattern_bytes: survey.pattern_bytes() })
+        let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Mismatch::new(&error), &error)))?;
+        Ok(Self { documents, checker, depth_max, pattern_bytes: estimate.pattern_bytes() })
     }
 
     pub(crate) fn is_costly(&self) -> bool {
@@ -106,45 +106,45 @@ impl JsonSchema {
         self.documents.root().value["title"].as_str().unwrap_or_default()
     }
 
-    pub(crate) fn check(&self, text: &[u8]) -> Result<(), Misfit> {
+    pub(crate) fn check(&self, text: &[u8]) -> Result<(), Mismatch> {
         work::check_long_text(text)?;
-        let value: Value = serde_json::from_slice(text).map_err(Misfit::no_json)?;
+        let value: Value = serde_json::from_slice(text).map_err(Mismatch::no_json)?;
         if work::repeats_name(text, &value) {
-            return Err(Misfit::new("an object has two members with the same name, or a reserved name"));
+            return Err(Mismatch::new("an object has two members with the same name, or a reserved name"));
         }
         work::check_size(&value, 0, self.depth_max, &mut Items::default())?;
         if self.checker.is_valid(&value)? {
             return Ok(());
         }
         let searched = work::is_searchable(self.documents.root(), &value).then(|| self.checker.fault(&value));
-        Err(searched.flatten().map_or_else(|| Misfit::new("it does not fit"), |it| misfit(&it)))
+        Err(searched.flatten().map_or_else(|| Mismatch::new("it does not fit"), |it| mismatch(&it)))
     }
 
     /// The value as it is, on one line.
-    pub(crate) fn decode(value: &[u8]) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn decode(value: &[u8]) -> Result<Vec<u8>, Mismatch> {
         if value.len() > JSON_BYTES_MAX {
-            return Err(Misfit::too_much_json());
+            return Err(Mismatch::too_much_json());
         }
-        serde_json::from_slice::<IgnoredAny>(value).map_err(Misfit::no_json)?;
+        serde_json::from_slice::<IgnoredAny>(value).map_err(Mismatch::no_json)?;
         // In valid JSON, a line break can only be a blank between tokens.
         Ok(value.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect())
     }
 }
 
-fn misfit(error: &ValidationError<'_>) -> Misfit {
-    let misfit = match error.kind() {
+fn mismatch(error: &ValidationError<'_>) -> Mismatch {
+    let mismatch = match error.kind() {
         ValidationErrorKind::Required { property: Value::String(name) } => {
-            Misfit::new("it is required, and missing").within(name)
+            Mismatch::new("it is required, and missing").within(name)
         }
         ValidationErrorKind::AdditionalProperties { unexpected } if let Some(name) = unexpected.first() => {
-            Misfit::new("the schema has no such field").within(name)
+            Mismatch::new("the schema has no such field").within(name)
         }
-        _ => Misfit::new(error.masked_with("the value")),
+        _ => Mismatch::new(error.masked_with("the value")),
     };
-    at_its_field(misfit, error)
+    at_its_field(mismatch, error)
 }
 
-fn at_its_field(misfit: Misfit, error: &ValidationError<'_>) -> Misfit {
+fn at_its_field(mismatch: Mismatch, error: &ValidationError<'_>) -> Mismatch {
     let names = error.instance_path().as_str().rsplit('/').filter(|name| !name.is_empty());
-    names.fold(misfit, |misfit, name| misfit.within(name.replace("~1", "/").replace("~0", "~")))
+    names.fold(mismatch, |mismatch, name| mismatch.within(name.replace("~1", "/").replace("~0", "~")))
 }

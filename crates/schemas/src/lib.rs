@@ -3,7 +3,7 @@
 //! | part | job |
 //! |---|---|
 //! | [`Schema`] | a compiled schema: it checks, encodes and decodes values, and is compared with other versions |
-//! | [`Judge`], [`Encoder`], [`Decoder`] | do that for the messages of a stream, and name the schemas that they lack |
+//! | [`Validator`], [`Encoder`], [`Decoder`] | do that for the messages of a stream, and name missing schemas |
 //! | [`Registry`] | subjects, versions and ids, as they follow from the records of `__schemas` |
 //! | [`confluent`] | the JSON of Confluent's REST API |
 //!
@@ -28,14 +28,13 @@ pub mod confluent;
 mod data_type;
 mod decoder;
 mod encoder;
-mod finding;
 mod framing;
 mod input;
 mod json;
-mod judge;
 mod language;
 mod limits;
-mod misfit;
+mod lookup;
+mod mismatch;
 mod numbers;
 mod protobuf;
 mod registry;
@@ -43,20 +42,21 @@ mod row;
 mod schema;
 #[cfg(test)]
 mod testing;
+mod validator;
 
 pub use bundle::Bundle;
 pub use data_type::{DataField, DataType};
 pub use decoder::{Decoded, Decoder};
 pub use encoder::{Encoder, EncoderChoice};
-pub use finding::{Answer, Find, Found, Stop};
 pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
-pub use judge::{Judge, Judged, PartRule};
 pub use language::RecordType;
 pub use limits::TEXT_BYTES_MAX;
-pub use misfit::{InvalidSchema, Misfit};
+pub use lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
+pub use mismatch::{InvalidSchema, Mismatch};
 pub use registry::{
     Change, Code, Config, Decision, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
     RegistryError, Stored, View,
 };
 pub use row::RowRules;
 pub use schema::Schema;
+pub use validator::{PartRule, Validation, Validator};

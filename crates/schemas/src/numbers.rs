@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The most digits of a decimal, and the bytes that hold so many.
 pub(crate) const DECIMAL_DIGITS_MAX: usize = 150;
@@ -10,15 +10,15 @@ const DECIMAL_BYTES_MAX: usize = 64;
 
 /// A whole number of any size.
 #[derive(Debug)]
-pub(crate) struct Whole {
+pub(crate) struct BigInteger {
     is_negative: bool,
     /// Without leading zeros, so 0 has none.
     digits: String,
 }
 
-impl Whole {
+impl BigInteger {
     /// The number in `text`, multiplied by 10 to the power of `scale`.
-    pub(crate) fn scaled(text: &str, scale: usize) -> Result<Self, Misfit> {
+    pub(crate) fn scaled(text: &str, scale: usize) -> Result<Self, Mismatch> {
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
@@ -32,8 +32,8 @@ impl Whole {
         let last_zeros = all.len() - all.trim_end_matches('0').len();
         let zeros = (scale + last_zeros) as i128 + i128::from(exponent) - fraction.len() as i128;
         let zeros = usize::try_from(zeros).map_err(|_| match scale {
-            0 => Misfit::expected("a whole number", "a fraction"),
-            _ => Misfit::new(format_args!("the number has more than {scale} digits after the point")),
+            0 => Mismatch::expected("a whole number", "a fraction"),
+            _ => Mismatch::new(format_args!("the number has more than {scale} digits after the point")),
         })?;
         if significant.len() + zeros > DECIMAL_DIGITS_MAX {
             return Err(out_of_range());
@@ -102,12 +102,12 @@ fn shortest(mut bytes: &[u8]) -> &[u8] {
     bytes
 }
 
-pub(crate) fn integer<T: FromStr>(text: &str) -> Result<T, Misfit> {
-    text.parse().or_else(|_| Whole::scaled(text, 0)?.text(0).parse().map_err(|_| out_of_range()))
+pub(crate) fn integer<T: FromStr>(text: &str) -> Result<T, Mismatch> {
+    text.parse().or_else(|_| BigInteger::scaled(text, 0)?.text(0).parse().map_err(|_| out_of_range()))
 }
 
 /// The nearest float. A whole number must fit exactly, because it may be an id.
-pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Misfit> {
+pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Mismatch> {
     /// Each whole number with so many digits fits an `f32`.
     const EXACT_DIGITS_MAX: usize = 7;
     let number = text.parse::<T>().map_err(|_| not_a_number())?;
@@ -117,7 +117,7 @@ pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Misf
     }
     let is_long_and_whole = digits.len() > EXACT_DIGITS_MAX && digits.bytes().all(|it| it.is_ascii_digit());
     if is_long_and_whole && format!("{:.0}", wide.abs()) != digits {
-        return Err(Misfit::new("the whole number has too many digits for a floating-point field"));
+        return Err(Mismatch::new("the whole number has too many digits for a floating-point field"));
     }
     Ok(number)
 }
@@ -127,12 +127,12 @@ pub(crate) fn is_special_float(text: &str) -> bool {
     matches!(text, "NaN" | "Infinity" | "-Infinity")
 }
 
-pub(crate) fn not_a_number() -> Misfit {
-    Misfit::expected("a number", "other text")
+pub(crate) fn not_a_number() -> Mismatch {
+    Mismatch::expected("a number", "other text")
 }
 
-pub(crate) fn out_of_range() -> Misfit {
-    Misfit::new("the number is out of the field's range")
+pub(crate) fn out_of_range() -> Mismatch {
+    Mismatch::new("the number is out of the field's range")
 }
 
 #[cfg(test)]
@@ -157,9 +157,9 @@ mod tests {
         #[test]
         fn a_decimal_has_the_bytes_of_its_integer(number: i128, shift in 0..128_u32, scale in 0..40_usize) {
             let bytes = (number >> shift).to_be_bytes();
-            let text = Whole::of_bytes(&bytes).unwrap().text(scale);
+            let text = BigInteger::of_bytes(&bytes).unwrap().text(scale);
             prop_assert_eq!(text.replace('.', "").parse(), Ok(number >> shift));
-            prop_assert_eq!(Whole::scaled(&text, scale).unwrap().to_bytes(), shortest(&bytes));
+            prop_assert_eq!(BigInteger::scaled(&text, scale).unwrap().to_bytes(), shortest(&bytes));
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::bundle::Import;
 use crate::input::{Input, write_count};
 use crate::language::{Forms, RecordType};
 use crate::limits::{DECODING_STEPS_MAX, DEPTH_MAX, JSON_BYTES_MAX};
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 
 #[derive(Debug)]
 pub(crate) struct Protobuf {
@@ -67,7 +67,7 @@ impl Protobuf {
         self.layouts[record.0].descriptor.full_name()
     }
 
-    pub(crate) fn message_named(&self, name: Option<&str>) -> Result<RecordType, Misfit> {
+    pub(crate) fn message_named(&self, name: Option<&str>) -> Result<RecordType, Mismatch> {
         let Some(name) = name else { return self.outermost.first().copied().ok_or_else(no_message) };
         let in_package = format!("{}.{name}", self.file.package_name());
         let is_meant = |Layout { descriptor, .. }: &Layout| {
@@ -78,7 +78,7 @@ impl Protobuf {
 
     /// The path is a count and so many positions. The count 0 stands for the first message.
     #[inline]
-    pub(crate) fn read_path(&self, input: &mut Input<'_>) -> Result<RecordType, Misfit> {
+    pub(crate) fn read_path(&self, input: &mut Input<'_>) -> Result<RecordType, Mismatch> {
         let count = input.zigzag()?;
         let (mut found, mut choices) = (self.outermost.first().filter(|_| count == 0), &self.outermost);
         for _ in 0..count {
@@ -99,21 +99,21 @@ impl Protobuf {
     }
 
     /// Follows Protobuf's JSON mapping, with the fields' own names, and with those that have their default.
-    pub(crate) fn decode(&self, record: RecordType, value: &[u8]) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn decode(&self, record: RecordType, value: &[u8]) -> Result<Vec<u8>, Mismatch> {
         // The mapping would leave out unknown fields.
         self.check(record, value)?;
         let descriptor = &self.layouts[record.0].descriptor;
         decode_cost::spend(Some(descriptor), &mut Input(value), 0, &Budget::new(DECODING_STEPS_MAX))?;
-        let message = DynamicMessage::decode(descriptor.clone(), value).map_err(Misfit::new)?;
+        let message = DynamicMessage::decode(descriptor.clone(), value).map_err(Mismatch::new)?;
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
         let mut json = serde_json::Serializer::with_formatter(BoundedJson(Vec::new()), OpenObjects(0));
-        message.serialize_with_options(&mut json, &options).map_err(Misfit::new)?;
+        message.serialize_with_options(&mut json, &options).map_err(Mismatch::new)?;
         Ok(json.into_inner().0)
     }
 }
 
-fn no_message() -> Misfit {
-    Misfit::new("the file has no such message")
+fn no_message() -> Mismatch {
+    Mismatch::new("the file has no such message")
 }
 
 /// Bounds the nesting within an `Any`, whose content the check sees only as bytes.
@@ -123,7 +123,7 @@ impl serde_json::ser::Formatter for OpenObjects {
     fn begin_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
         self.0 += 1;
         // The outermost message has the depth 0, and the innermost one can have an empty map.
-        if self.0 > DEPTH_MAX + 2 { Err(io::Error::other(Misfit::too_deep())) } else { json.write_all(b"{") }
+        if self.0 > DEPTH_MAX + 2 { Err(io::Error::other(Mismatch::too_deep())) } else { json.write_all(b"{") }
     }
 
     fn end_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
@@ -137,7 +137,7 @@ struct BoundedJson(Vec<u8>);
 impl io::Write for BoundedJson {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.0.len() + bytes.len() > JSON_BYTES_MAX {
-            return Err(io::Error::other(Misfit::too_much_json()));
+            return Err(io::Error::other(Mismatch::too_much_json()));
         }
         self.0.write(bytes)
     }

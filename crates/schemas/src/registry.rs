@@ -18,8 +18,8 @@ use std::sync::Arc;
 use liftbridge_types::{SCHEMA_SUBJECT_BYTES_MAX, SchemaDefinition, SubjectVersion};
 
 pub use self::error::{Code, RegistryError};
-use self::record::Fact;
 pub use self::record::Record;
+use self::record::RecordContent;
 pub use self::registering::{Imported, Registration};
 pub use self::settings::{Config, Level, Mode};
 pub use self::view::View;
@@ -141,7 +141,7 @@ pub struct Decision {
 impl Registry {
     /// Takes in the next record. One that cannot be read counts as [damage](Self::on_damage).
     pub fn apply(&mut self, key: &[u8], value: &[u8]) {
-        match Fact::decode(key, value) {
+        match RecordContent::decode(key, value) {
             Some(fact) => self.learn(fact),
             None => self.on_damage("a record cannot be read"),
         }
@@ -162,27 +162,27 @@ impl Registry {
         self.schemas.len()
     }
 
-    fn learn(&mut self, fact: Fact) {
+    fn learn(&mut self, fact: RecordContent) {
         match fact {
-            Fact::Schema(stored) => {
+            RecordContent::Schema(stored) => {
                 self.forget_schema(stored.id);
                 self.by_hash.insert((stored.same, stored.id));
                 self.by_guid.insert((stored.guid, stored.id));
                 self.referrers.extend(stored.definition.references.iter().map(|it| (it.target.clone(), stored.id)));
                 self.schemas.insert(stored.id, stored);
             }
-            Fact::Retired { id, same } => {
+            RecordContent::Retired { id, same } => {
                 self.forget_schema(id);
                 self.retired.insert(id, same);
             }
-            Fact::Version(at, version) => {
+            RecordContent::Version(at, version) => {
                 self.versions.remove(&at).map(|before| self.uses.remove(&(before.id, at.clone())));
                 self.uses.extend(version.map(|it| (it.id, at.clone())));
                 self.versions.extend(version.map(|it| (at, it)));
             }
-            Fact::Config(subject, config) => set(&mut self.configs, subject, config),
-            Fact::Mode(subject, mode) => set(&mut self.modes, subject, mode),
-            Fact::LastId(id) => self.last_id = self.last_id.max(id),
+            RecordContent::Config(subject, config) => set(&mut self.configs, subject, config),
+            RecordContent::Mode(subject, mode) => set(&mut self.modes, subject, mode),
+            RecordContent::LastId(id) => self.last_id = self.last_id.max(id),
         }
     }
 
@@ -198,7 +198,7 @@ impl Registry {
         }
     }
 
-    /// Judges a change. This can take long.
+    /// Validates a change. This can take long.
     ///
     /// # Errors
     /// When the change is refused.
@@ -253,7 +253,7 @@ impl Change {
 }
 
 impl Decision {
-    fn of(facts: impl IntoIterator<Item = Fact>, outcome: Outcome) -> Self {
+    fn of(facts: impl IntoIterator<Item = RecordContent>, outcome: Outcome) -> Self {
         Self { records: facts.into_iter().map(|fact| fact.encode()).collect(), outcome, has_more: false }
     }
 }

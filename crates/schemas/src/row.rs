@@ -11,7 +11,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::limits::DEPTH_MAX;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::numbers::is_special_float;
 
 /// Room for so many members saves most rows a second allocation.
@@ -53,15 +53,15 @@ pub(crate) struct Member<'a> {
 }
 
 impl<'a> Cell<'a> {
-    pub(crate) fn parse(json: &'a str) -> Result<Self, Misfit> {
+    pub(crate) fn parse(json: &'a str) -> Result<Self, Mismatch> {
         let json = json.trim_ascii();
         let is_checked_later = json.starts_with(['{', '[']);
         Self::of(if is_checked_later { json } else { from_json::<&RawValue>(json)?.get() }, 0)
     }
 
-    fn of(json: &'a str, depth: usize) -> Result<Self, Misfit> {
+    fn of(json: &'a str, depth: usize) -> Result<Self, Mismatch> {
         Ok(match json.as_bytes().first() {
-            _ if depth > DEPTH_MAX => return Err(Misfit::too_deep()),
+            _ if depth > DEPTH_MAX => return Err(Mismatch::too_deep()),
             Some(b'{') => {
                 let RawMembers(raw) = from_json(json)?;
                 let mut members = Vec::with_capacity(raw.len());
@@ -85,7 +85,7 @@ impl<'a> Cell<'a> {
     }
 
     /// Turns the columns `a.b` and `a.c` into the object `a`. Names for which `is_field` holds keep their dots.
-    pub(crate) fn nested(self, is_field: &dyn Fn(&str) -> bool) -> Result<Self, Misfit> {
+    pub(crate) fn nested(self, is_field: &dyn Fn(&str) -> bool) -> Result<Self, Mismatch> {
         let Self::Object(members) = self else { return Ok(self) };
         let is_path = |it: &Member<'_>| it.name.bytes().any(|it| it == b'.') && !is_field(&it.name);
         if !members.iter().any(is_path) {
@@ -98,7 +98,7 @@ impl<'a> Cell<'a> {
                 continue;
             };
             if member.name.bytes().filter(|it| *it == b'.').count() > DEPTH_MAX {
-                return Err(Misfit::too_deep());
+                return Err(Mismatch::too_deep());
             }
             let (first, name): (Cow<'a, str>, _) = match member.name {
                 Cow::Borrowed(name) => (name[..dot].into(), name[dot + 1..].into()),
@@ -122,7 +122,7 @@ impl<'a> Cell<'a> {
         }
     }
 
-    pub(crate) fn is_not(&self, wanted: impl fmt::Display) -> Misfit {
+    pub(crate) fn is_not(&self, wanted: impl fmt::Display) -> Mismatch {
         let found = match self {
             Self::Null => "null",
             Self::Flag(_) => "a boolean",
@@ -131,16 +131,16 @@ impl<'a> Cell<'a> {
             Self::List(_) => "an array",
             Self::Object(_) => "an object",
         };
-        Misfit::expected(wanted, found)
+        Mismatch::expected(wanted, found)
     }
 
-    pub(crate) fn text(&self) -> Result<&str, Misfit> {
+    pub(crate) fn text(&self) -> Result<&str, Mismatch> {
         if let Self::Text(text) = self { Ok(text) } else { Err(self.is_not("a string")) }
     }
 
-    pub(crate) fn bytes(&self) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn bytes(&self) -> Result<Vec<u8>, Mismatch> {
         let text = self.text()?;
-        BASE64.iter().find_map(|it| it.decode(text).ok()).ok_or_else(|| Misfit::expected("base64", "other text"))
+        BASE64.iter().find_map(|it| it.decode(text).ok()).ok_or_else(|| Mismatch::expected("base64", "other text"))
     }
 
     pub(crate) fn write(&self, json: &mut Vec<u8>) {
@@ -170,7 +170,7 @@ impl<'a> Cell<'a> {
 }
 
 impl RowRules {
-    pub(crate) fn flag(self, cell: &Cell<'_>) -> Result<bool, Misfit> {
+    pub(crate) fn flag(self, cell: &Cell<'_>) -> Result<bool, Mismatch> {
         match cell {
             Cell::Flag(flag) => Ok(*flag),
             Cell::Text(text) if self.is_csv && text.trim_ascii().eq_ignore_ascii_case("true") => Ok(true),
@@ -180,7 +180,7 @@ impl RowRules {
     }
 
     /// The text of a number, with a point as its decimal sign. With `takes_text`, it may be a JSON string.
-    pub(crate) fn digits<'a>(self, cell: &'a Cell<'_>, takes_text: bool) -> Result<Cow<'a, str>, Misfit> {
+    pub(crate) fn digits<'a>(self, cell: &'a Cell<'_>, takes_text: bool) -> Result<Cow<'a, str>, Mismatch> {
         let text = match cell {
             Cell::Number(digits) => return Ok(Cow::Borrowed(digits)),
             Cell::Text(text) if self.is_csv => text.trim_ascii(),
@@ -189,7 +189,7 @@ impl RowRules {
         };
         match text.bytes().find(|it| matches!(it, b'.' | b',')) {
             Some(sign) if Some(sign) != self.decimal_sign => {
-                Err(Misfit::new("expected a number with the file's decimal sign: name it with the option `decimal`"))
+                Err(Mismatch::new("expected a number with the file's decimal sign: name it with the option `decimal`"))
             }
             Some(b',') => Ok(Cow::Owned(text.replace(',', "."))),
             _ => Ok(Cow::Borrowed(text)),
@@ -209,15 +209,15 @@ impl RowRules {
         Self { is_csv: false, ..self }
     }
 
-    pub(crate) fn extra(self, name: &str) -> Result<(), Misfit> {
+    pub(crate) fn extra(self, name: &str) -> Result<(), Mismatch> {
         let unknown =
-            || Misfit::new("the schema has no such field: the option `extra=drop` leaves it out").within(name);
+            || Mismatch::new("the schema has no such field: the option `extra=drop` leaves it out").within(name);
         if self.drops_extra { Ok(()) } else { Err(unknown()) }
     }
 }
 
-pub(crate) fn given_twice(name: &str) -> Misfit {
-    Misfit::new("it is given twice").within(name)
+pub(crate) fn given_twice(name: &str) -> Mismatch {
+    Mismatch::new("it is given twice").within(name)
 }
 
 pub(crate) fn write_json(value: &(impl serde::Serialize + ?Sized), json: &mut Vec<u8>) {
@@ -237,8 +237,8 @@ pub(crate) fn write_name(name: &str, json: &mut Vec<u8>) {
     json.push(b':');
 }
 
-fn from_json<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Misfit> {
-    serde_json::from_str(json).map_err(Misfit::no_json)
+fn from_json<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Mismatch> {
+    serde_json::from_str(json).map_err(Mismatch::no_json)
 }
 
 #[derive(serde::Deserialize)]

@@ -11,7 +11,7 @@ use crate::input::Input;
 use crate::json::JsonSchema;
 use crate::language::{Forms, RecordType};
 use crate::limits::{STORED_SCHEMA_STEPS_MAX, VALUE_STEPS_MAX};
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 use crate::protobuf::Protobuf;
 use crate::row::{Cell, RowRules};
 
@@ -119,7 +119,7 @@ impl Schema {
                 Ok(reader.reads(writer))
             }
             (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, is_lenient, total),
-            _ => Ok(Err(Misfit::expected(self.schema_type().name(), writer.schema_type().name()))),
+            _ => Ok(Err(Mismatch::expected(self.schema_type().name(), writer.schema_type().name()))),
         }
     }
 
@@ -127,17 +127,17 @@ impl Schema {
     ///
     /// # Errors
     /// When the file has no such message.
-    pub fn record_named(&self, name: Option<&str>) -> Result<RecordType, Misfit> {
+    pub fn record_named(&self, name: Option<&str>) -> Result<RecordType, Mismatch> {
         match &self.language {
             Language::Protobuf(file) => file.message_named(name),
             _ if name.is_none_or(|name| name == self.record_name(RecordType(0))) => Ok(RecordType(0)),
-            _ => Err(Misfit::new("the record has another name")),
+            _ => Err(Mismatch::new("the record has another name")),
         }
     }
 
     /// Reads what follows the id of a schema: for Protobuf, the path to the message.
     #[inline]
-    pub(crate) fn read_record_type(&self, input: &mut Input<'_>) -> Result<RecordType, Misfit> {
+    pub(crate) fn read_record_type(&self, input: &mut Input<'_>) -> Result<RecordType, Mismatch> {
         if let Language::Protobuf(file) = &self.language { file.read_path(input) } else { Ok(RecordType(0)) }
     }
 
@@ -148,7 +148,7 @@ impl Schema {
     }
 
     /// Gives bytes to an empty value, which would delete its key. Only Protobuf without an id has such values.
-    pub(crate) fn fill_empty(&self, record: RecordType, value: &mut Vec<u8>) -> Result<(), Misfit> {
+    pub(crate) fn fill_empty(&self, record: RecordType, value: &mut Vec<u8>) -> Result<(), Mismatch> {
         match &self.language {
             Language::Protobuf(file) if value.is_empty() => file.write_a_default(record, value),
             _ => Ok(()),
@@ -178,7 +178,7 @@ impl Schema {
     /// # Errors
     /// The first field that does not fit.
     #[inline]
-    pub fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Misfit> {
+    pub fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Mismatch> {
         match &self.language {
             Language::Avro(avro) => avro.check(value),
             Language::Protobuf(file) => file.check(record, value),
@@ -190,20 +190,20 @@ impl Schema {
     ///
     /// # Errors
     /// When it does not fit, or its JSON is too large.
-    pub fn decode(&self, record: RecordType, value: &[u8]) -> Result<String, Misfit> {
+    pub fn decode(&self, record: RecordType, value: &[u8]) -> Result<String, Mismatch> {
         let json = match &self.language {
             Language::Avro(avro) => avro.decode(value)?,
             Language::Protobuf(file) => file.decode(record, value)?,
             Language::Json(_) => JsonSchema::decode(value)?,
         };
-        String::from_utf8(json).map_err(|_| Misfit::new("the text is not UTF-8"))
+        String::from_utf8(json).map_err(|_| Mismatch::new("the text is not UTF-8"))
     }
 
     /// Appends the value for a row of JSON, without an id.
     ///
     /// # Errors
     /// When the row does not fit, or one of its values would change.
-    pub fn encode(&self, record: RecordType, row: &str, rules: RowRules, value: &mut Vec<u8>) -> Result<(), Misfit> {
+    pub fn encode(&self, record: RecordType, row: &str, rules: RowRules, value: &mut Vec<u8>) -> Result<(), Mismatch> {
         if let Language::Protobuf(file) = &self.language {
             file.admit_row(row)?;
         }

@@ -11,7 +11,7 @@ use proptest::sample::Index;
 use crate::budget::Budget;
 use crate::comparison::Verdict;
 use crate::language::Forms;
-use crate::{Bundle, InvalidSchema, Misfit, RowRules, Schema};
+use crate::{Bundle, InvalidSchema, Mismatch, RowRules, Schema};
 
 pub(crate) const JSON: RowRules = RowRules { is_csv: false, decimal_sign: None, drops_extra: false };
 pub(crate) const CSV: RowRules = RowRules { is_csv: true, decimal_sign: Some(b'.'), drops_extra: false };
@@ -56,21 +56,21 @@ pub(crate) fn forms(language: SchemaType, text: &str) -> Forms {
     schema(language, text).forms(&quoted(text))
 }
 
-pub(crate) fn check(schema: &Schema, value: &[u8]) -> Result<(), Misfit> {
+pub(crate) fn check(schema: &Schema, value: &[u8]) -> Result<(), Mismatch> {
     schema.check(schema.record_named(None)?, value)
 }
 
-pub(crate) fn decode(schema: &Schema, value: &[u8]) -> Result<String, Misfit> {
+pub(crate) fn decode(schema: &Schema, value: &[u8]) -> Result<String, Mismatch> {
     schema.decode(schema.record_named(None)?, value)
 }
 
-pub(crate) fn encode(schema: &Schema, row: &str, rules: RowRules) -> Result<Vec<u8>, Misfit> {
+pub(crate) fn encode(schema: &Schema, row: &str, rules: RowRules) -> Result<Vec<u8>, Mismatch> {
     let mut value = Vec::new();
     schema.encode(schema.record_named(None)?, &quoted(row), rules, &mut value).map(|()| value)
 }
 
 /// The row after its way through the schema, or the refusal.
-pub(crate) fn round_trip(schema: &Schema, row: &str, rules: RowRules) -> Result<String, Misfit> {
+pub(crate) fn round_trip(schema: &Schema, row: &str, rules: RowRules) -> Result<String, Mismatch> {
     encode(schema, row, rules).map(|value| decode(schema, &value).unwrap().replace('"', "'"))
 }
 
@@ -87,7 +87,7 @@ impl Table {
     }
 
     /// `wanted` is the whole text, or `!` and a part of the refusal.
-    pub(crate) fn text(&mut self, case: impl Debug, found: Result<String, Misfit>, wanted: &str) {
+    pub(crate) fn text(&mut self, case: impl Debug, found: Result<String, Mismatch>, wanted: &str) {
         match wanted.strip_prefix('!') {
             Some(refusal) => self.verdict(case, found, refusal),
             None if found.as_deref() == Ok(wanted) => {}

@@ -229,7 +229,7 @@ impl Node {
     /// name a schema that was registered after the upload of `__schemas`.
     async fn has_all_schemas(self: &Arc<Self>, catalogue: &Catalogue) -> bool {
         let (broker, request) = (Broker::of(Arc::clone(self)), Authorized::internal(()));
-        if broker.agreed(SCHEMAS.name).is_none() || broker.schemas().registry_at_hand(&request).is_err() {
+        if broker.agreed(SCHEMAS.name).is_none() || broker.schemas().local_registry(&request).is_err() {
             return true;
         }
         let stream = catalogue.streams.iter().find(|it| it.definition.name.as_str() == SCHEMAS.name);

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use crate::broker::{Broker, PublishCalls};
 use crate::publish::sent_stamp::SentStamp;
 use crate::requests::AppendBatches;
-use crate::schemas::{Checked, Intake, Walk};
+use crate::schemas::{CheckProgress, Checked, SchemaChecker};
 use crate::streams::{Purpose, Target};
 
 /// How many times its own size a compressed batch is taken to have.
@@ -82,14 +82,15 @@ impl BatchPublisher {
     /// See [`BatchRefusal`].
     pub async fn check(&self, batch: Bytes, expected: Option<Offset>) -> Result<Checked<CheckedBatch>, BatchRefusal> {
         let policy = self.policy();
-        let Some(intake) = self.intake() else {
+        let Some(checker) = self.checker() else {
             return policy.check_batch(batch.into(), expected, |_, _| {}).map(Checked::exempt);
         };
         let bytes = EncodedBatch::bytes_to_check(&batch);
-        let read = move |intake: &mut Intake, walk: &mut Walk| {
-            policy.check_batch(batch.to_vec(), expected, |index, content| intake.look(walk, index, content))
+        let read = move |checker: &mut SchemaChecker, progress: &mut CheckProgress| {
+            policy
+                .check_batch(batch.to_vec(), expected, |index, content| checker.check_message(progress, index, content))
         };
-        intake.check_batch(bytes, read, |mut refused| refused.swap_remove(0).into()).await
+        checker.check_batch(bytes, read, |mut refused| refused.swap_remove(0).into()).await
     }
 
     /// The same for Kafka's format. `now` is in milliseconds since 1970.
@@ -103,20 +104,20 @@ impl BatchPublisher {
         now: i64,
     ) -> Result<Checked<CheckedBatch>, KafkaRefusal> {
         let policy = self.policy();
-        let Some(intake) = self.intake() else {
+        let Some(checker) = self.checker() else {
             return policy.check_kafka(batch, writer, now, |_, _| {}).map(Checked::exempt);
         };
         // A compressed batch does not say how large it is.
         let bytes = batch.wire_bytes() * if batch.head().codec == Codec::None { 1 } else { USUAL_EXPANSION };
         let batch = batch.clone();
-        let read = move |intake: &mut Intake, walk: &mut Walk| {
-            policy.check_kafka(&batch, writer, now, |index, content| intake.look(walk, index, content))
+        let read = move |checker: &mut SchemaChecker, progress: &mut CheckProgress| {
+            policy.check_kafka(&batch, writer, now, |index, content| checker.check_message(progress, index, content))
         };
-        intake.check_batch(bytes, read, KafkaRefusal::Schema).await
+        checker.check_batch(bytes, read, KafkaRefusal::Schema).await
     }
 
-    fn intake(&self) -> Option<Intake> {
-        Intake::of(
+    fn checker(&self) -> Option<SchemaChecker> {
+        SchemaChecker::of(
             &self.broker,
             &*self.broker.node.replicas.streams.get_by_id(self.target.stream.id)?,
             self.sender.as_ref(),

@@ -12,7 +12,7 @@ use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
 use crate::publish::parking::Parking;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
-use crate::schemas::{Intake, Unready};
+use crate::schemas::{NotPassed, SchemaChecker};
 use crate::streams::LocalPartition;
 
 /// The number of partitions with a burst after which all bursts are handed over.
@@ -39,7 +39,7 @@ struct PartitionBurst {
     under: Option<LeaderEpoch>,
     messages: Burst,
     /// Their checks, once they are looked up. `Some(None)` = the stream has none.
-    intake: Option<Option<Intake>>,
+    checker: Option<Option<SchemaChecker>>,
 }
 
 impl Bursts {
@@ -68,7 +68,7 @@ impl Bursts {
             self.bursts.iter().position(|burst| Arc::ptr_eq(&burst.partition, partition) && burst.under == under);
         let position = position.unwrap_or_else(|| {
             let (partition, stream) = (Arc::clone(partition), Arc::from(partition.route().stream.as_str()));
-            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default(), intake: None });
+            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default(), checker: None });
             self.bursts.len() - 1
         });
         let Some(burst) = self.bursts.get_mut(position) else { return };
@@ -86,13 +86,13 @@ impl Bursts {
             None => Some((publish, reply())),
         };
         let Some((publish, reply)) = unparked else { return };
-        let intake = burst.intake.get_or_insert_with(|| self.broker.publishing().intake_of(partition, owner));
-        let checked = Intake::check_now(intake.as_mut(), &publish);
+        let checker = burst.checker.get_or_insert_with(|| self.broker.publishing().checker_of(partition, owner));
+        let checked = SchemaChecker::check_now(checker.as_mut(), &publish);
         burst.messages.belongs_to(owner);
         let cost = match checked {
             Ok(passed) => burst.messages.push(passed.for_request(publish), reply),
-            Err(Unready::Refused(refusal)) => return reply.answer(Err(refusal)),
-            Err(Unready::Waits) => {
+            Err(NotPassed::Refused(refusal)) => return reply.answer(Err(refusal)),
+            Err(NotPassed::MustWait) => {
                 let earlier = std::mem::take(&mut burst.messages);
                 return self.parked.push(Parking::begin(
                     &self.broker,
@@ -122,8 +122,8 @@ impl Bursts {
         }
         (self.message_count, self.cost_bytes) = (0, 0);
         let mut late = Vec::new();
-        for PartitionBurst { partition, under, messages, intake, .. } in &mut self.bursts {
-            *intake = None;
+        for PartitionBurst { partition, under, messages, checker, .. } in &mut self.bursts {
+            *checker = None;
             if let Some(messages) = messages.hand_over_now(&self.broker, partition, *under) {
                 late.push((Arc::clone(partition), *under, messages));
             }

@@ -97,14 +97,14 @@ impl Parking {
         earlier.hand_over(&broker, &self.partition, self.under).await;
         while let Some(messages) = self.take() {
             // These came before the registry is asked, so one answer holds for all of them.
-            let mut intake = broker.publishing().intake_of(&self.partition, self.owner.as_ref());
+            let mut checker = broker.publishing().checker_of(&self.partition, self.owner.as_ref());
             let deadline = Instant::now() + TIMEOUT;
-            intake.iter_mut().for_each(|intake| intake.tell_stalls_to(&self.is_stalled));
+            checker.iter_mut().for_each(|checker| checker.report_stalls_to(&self.is_stalled));
             let (mut burst, mut cost) = (Burst::default(), 0);
             burst.belongs_to(self.owner.as_ref());
             for (request, reply) in messages {
                 cost += cost_bytes(request.payload_bytes());
-                match crate::schemas::Intake::check(intake.as_mut(), request, Some(deadline)).await {
+                match crate::schemas::SchemaChecker::check(checker.as_mut(), request, Some(deadline)).await {
                     Ok(checked) => drop(burst.push(checked, reply)),
                     Err(refusal) => reply.answer(Err(refusal)),
                 }

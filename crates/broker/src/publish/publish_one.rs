@@ -20,7 +20,7 @@ use crate::publish::burst::Burst;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
-use crate::schemas::Intake;
+use crate::schemas::SchemaChecker;
 use crate::streams::{LocalPartition, LocalStream, Purpose, Target};
 
 /// The expected offset of a message published to a subject, for streams with optimistic concurrency control. The
@@ -67,12 +67,12 @@ impl PublishCalls<'_> {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
-        let mut intake = Intake::of(self.broker, &target.stream, owner.as_ref());
-        let checked = match Intake::check(intake.as_mut(), request, None).await {
+        let mut checker = SchemaChecker::of(self.broker, &target.stream, owner.as_ref());
+        let checked = match SchemaChecker::check(checker.as_mut(), request, None).await {
             Ok(checked) => checked,
             Err(refusal) => return reply.answer(Err(refusal)),
         };
-        drop(intake);
+        drop(checker);
         let request = checked.get();
         self.broker.streams().resume_all(&target.stream).await;
         let reply = match request.stamp {
@@ -212,7 +212,8 @@ impl PublishCalls<'_> {
         for (partition, reply) in partitions.iter().zip(replies) {
             let (route, arrived_on) = (partition.route(), (partition.subject() != subject).then(|| subject.clone()));
             let request = message.clone().into_publish(Arc::from(route.stream.as_str()), route.partition, arrived_on);
-            let mut burst = match Intake::check(self.intake_of(partition, client).as_mut(), request, None).await {
+            let mut burst = match SchemaChecker::check(self.checker_of(partition, client).as_mut(), request, None).await
+            {
                 Ok(checked) => Burst::of(owner, checked, reply),
                 Err(refusal) => {
                     reply.answer(Err(refusal));
@@ -230,8 +231,12 @@ impl PublishCalls<'_> {
     }
 
     /// The checks for messages that reach a partition by its subject.
-    pub(super) fn intake_of(self, partition: &LocalPartition, client: Option<&Owner>) -> Option<Intake> {
-        Intake::by_subject(self.broker, &*self.node.replicas.streams.get(partition.route().stream.as_str())?, client)
+    pub(super) fn checker_of(self, partition: &LocalPartition, client: Option<&Owner>) -> Option<SchemaChecker> {
+        SchemaChecker::by_subject(
+            self.broker,
+            &*self.node.replicas.streams.get(partition.route().stream.as_str())?,
+            client,
+        )
     }
 
     /// The partition that a client names. While this server is still opening its partitions, it cannot say whether

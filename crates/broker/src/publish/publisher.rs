@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::publish::burst::Burst;
 use crate::publish::relay::Others;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
-use crate::schemas::{Checked, Intake, Unready};
+use crate::schemas::{Checked, NotPassed, SchemaChecker};
 use crate::streams::{Purpose, Target};
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused
@@ -58,14 +58,14 @@ pub struct Publisher {
     /// The producer of these messages, if its stamps have passed the check.
     checked: Option<(ProducerId, ProducerEpoch)>,
     /// The checks of their schemas, looked up with the partition.
-    intake: Option<Intake>,
+    checker: Option<SchemaChecker>,
     burst: Burst,
 }
 
 impl Publisher {
     /// A publisher without messages.
     pub fn new(broker: Broker) -> Self {
-        Self { broker, target: None, others: Others::default(), checked: None, intake: None, burst: Burst::default() }
+        Self { broker, target: None, others: Others::default(), checked: None, checker: None, burst: Burst::default() }
     }
 
     /// Takes in a message. Its outcome goes to `reply`, refusals included.
@@ -102,7 +102,7 @@ impl Publisher {
         };
         if is_first {
             self.others = self.broker.node.others(target);
-            self.intake = Intake::of(&self.broker, &target.stream, request.owner());
+            self.checker = SchemaChecker::of(&self.broker, &target.stream, request.owner());
         }
         if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
             return refuse(reply, refusal);
@@ -122,10 +122,10 @@ impl Publisher {
     #[inline]
     fn check_and_push(&mut self, request: Authorized<Publish>, reply: PublishReply) -> Option<Waiting> {
         self.burst.belongs_to(request.owner());
-        match Intake::check_now(self.intake.as_mut(), request.request()) {
+        match SchemaChecker::check_now(self.checker.as_mut(), request.request()) {
             Ok(passed) => self.push(passed.for_request(with_owner(request)), reply),
-            Err(Unready::Refused(refusal)) => refuse(reply, refusal),
-            Err(Unready::Waits) => {
+            Err(NotPassed::Refused(refusal)) => refuse(reply, refusal),
+            Err(NotPassed::MustWait) => {
                 let handed_over = self.hand_over();
                 Some(self.publish_after(handed_over, request, reply))
             }
@@ -150,7 +150,7 @@ impl Publisher {
         if self.target.is_none()
             && let Ok(target) = self.target_of(request.request())
         {
-            self.intake = Intake::of(&self.broker, &target.stream, request.owner());
+            self.checker = SchemaChecker::of(&self.broker, &target.stream, request.owner());
             self.others = self.broker.node.others(self.target.insert(target));
         }
         let place = self.target.as_ref().zip(request.request().stamp);
@@ -168,7 +168,7 @@ impl Publisher {
     /// Hands over the messages taken in. For the next message the partition is looked up again.
     #[must_use = "the publisher may have to wait"]
     pub fn hand_over(&mut self) -> Option<Waiting> {
-        (self.checked, self.intake) = (None, None);
+        (self.checked, self.checker) = (None, None);
         let partition = self.target.take()?.partition;
         let late = self.burst.hand_over_now(&self.broker, &partition, None)?;
         let broker = self.broker.clone();

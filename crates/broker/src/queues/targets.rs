@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::owners::OnBehalf;
 use crate::broker::QueueCalls;
 use crate::publish::Burst;
-use crate::schemas::Intake;
+use crate::schemas::SchemaChecker;
 
 /// How long a copy may take.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -141,9 +141,9 @@ impl QueueCalls<'_> {
         let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
         let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
         let owner = user.as_ref().map(|user| user.owner());
-        let mut intake =
-            Intake::of(self.broker, &target.stream, owner).filter(|_| schemas == SchemaValidation::Checked);
-        let checked = Intake::check(intake.as_mut(), request, None).await.map_err(refused)?;
+        let mut checker =
+            SchemaChecker::of(self.broker, &target.stream, owner).filter(|_| schemas == SchemaValidation::Checked);
+        let checked = SchemaChecker::check(checker.as_mut(), request, None).await.map_err(refused)?;
         if let Some(user) = user {
             user.count_copy(stream, checked.get().payload_bytes());
         }

@@ -16,7 +16,7 @@ const MEMORY: Purpose = Purpose {
 };
 
 #[derive(Debug)]
-pub(crate) struct Compiled {
+pub(crate) struct CompiledSchemas {
     by_id: BTreeMap<i32, Entry>,
     memory: Pool,
 }
@@ -28,13 +28,13 @@ struct Entry {
     _memory: Claim,
 }
 
-impl Default for Compiled {
+impl Default for CompiledSchemas {
     fn default() -> Self {
         Self { by_id: BTreeMap::new(), memory: Pool::of_bytes(MEMORY, BYTES_MAX) }
     }
 }
 
-impl Compiled {
+impl CompiledSchemas {
     pub(crate) fn get(&self, id: i32) -> Option<Arc<Schema>> {
         self.by_id.get(&id)?.schema.upgrade()
     }
@@ -62,8 +62,10 @@ mod tests {
     fn a_user_whose_requests_hold_too_many_schemas_is_refused_until_they_end() {
         let bundle = Bundle::new(SchemaDefinition::new(SchemaType::Avro, r#""int""#));
         let schema = || Arc::new(Schema::compile(&bundle).unwrap());
-        let mut compiled =
-            Compiled { memory: Pool::of_bytes(MEMORY, 8 * schema().memory_bytes()), ..Compiled::default() };
+        let mut compiled = CompiledSchemas {
+            memory: Pool::of_bytes(MEMORY, 8 * schema().memory_bytes()),
+            ..CompiledSchemas::default()
+        };
         let ada = Owner::user("ada");
         let held = Vec::from_iter((1..=8).map_while(|id| compiled.insert(id, &schema(), Some(&ada)).ok()));
         assert_eq!(held.len(), 6);

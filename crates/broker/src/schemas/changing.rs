@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::following::RETRY_PAUSE;
 use crate::broker::SchemaCalls;
-use crate::schema_state::{Followed, MEMORY};
+use crate::schema_state::{AppliedRecords, MEMORY};
 
 /// How long a change may go without progress.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -129,7 +129,7 @@ impl SchemaCalls<'_> {
     }
 
     async fn append(self, records: &[Record], at: Offset, owner: Option<&Owner>) -> Result<(), PublishError> {
-        let mut messages = records.iter().map(|record| Followed::message_of(record.clone(), owner));
+        let mut messages = records.iter().map(|record| AppliedRecords::message_of(record.clone(), owner));
         let Some(first) = messages.next() else { return Ok(()) };
         self.make_stream().await.map_err(|_| PublishError::StreamNotFound { stream: SCHEMAS.name.to_owned() })?;
         let request = Publish {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{Record, empty_means_null};
 use liftbridge_pool::TimeSlice;
-use liftbridge_schemas::{Answer, Decoded, Decoder, Find, Part, Stop, VALUE_ID_HEADER};
+use liftbridge_schemas::{Decoded, Decoder, LookupAnswer, Part, SchemaLookup, VALUE_ID_HEADER, ValidateError};
 use liftbridge_types::SchemaName;
 use tokio::time::Instant;
 
@@ -50,7 +50,7 @@ impl SchemaCalls<'_> {
                 return decoding;
             }
             let deadline = Instant::now() + time_left;
-            decoding.lookups.learn(std::mem::take(&mut decoding.needs), deadline).await;
+            decoding.lookups.look_up(std::mem::take(&mut decoding.needs), deadline).await;
             time_left = deadline.saturating_duration_since(Instant::now());
         }
     }
@@ -64,7 +64,7 @@ impl Decoding {
             let value = value_of(record);
             // The server may drop its answer before the message is decoded.
             value.schema_name().into_iter().for_each(|name| self.lookups.keep(name));
-            if let Err(Stop::Needs(name)) = self.decoder.prepare(value, &self.lookups)
+            if let Err(ValidateError::NeedsLookup(name)) = self.decoder.prepare(value, &self.lookups)
                 && self.lookups.failure(&name).is_none()
                 && self.needs.len() < NAMES_MAX
             {
@@ -96,20 +96,20 @@ impl Decoding {
             return None;
         }
         Some(self.decoder.decode(value, self).map_err(|stop| match stop {
-            Stop::Misfit(reason) => reason,
-            Stop::Needs(name) => {
+            ValidateError::Mismatch(reason) => reason,
+            ValidateError::NeedsLookup(name) => {
                 self.lookups.failure(&name).unwrap_or("the registry has changed: read again").to_owned()
             }
         }))
     }
 }
 
-impl Find for Decoding {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
+impl SchemaLookup for Decoding {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
         let answer = self.lookups.find_readable(name, &*self.may_read)?;
         // It is too late to ask the registry again about a schema that is hidden.
         let is_hidden = answer.found.is_none() && self.lookups.find(name).is_some_and(|it| it.found.is_some());
-        Some(Answer { is_fresh: answer.is_fresh || is_hidden, ..answer })
+        Some(LookupAnswer { is_fresh: answer.is_fresh || is_hidden, ..answer })
     }
 }
 

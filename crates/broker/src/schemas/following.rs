@@ -19,7 +19,7 @@ use crate::node::Node;
 use crate::peers::calls::AskReport;
 use crate::reports::ReportTopic;
 use crate::requests::{Fetch, FetchGoal, Fetched};
-use crate::schema_state::{Followed, MEMORY, RegistrySource, Round};
+use crate::schema_state::{AppliedRecords, MEMORY, ReadRound, RegistrySource};
 use crate::streams::definition_of;
 
 const TICK: Duration = Duration::from_millis(400);
@@ -74,7 +74,7 @@ impl SchemaCalls<'_> {
         let from = copy.followed.lock().end;
         let failure = self.read_to_end(from, |fetched| self.take_in(fetched)).await.err();
         copy.followed.lock().is_loaded |= failure.is_none();
-        copy.ended.send_replace(Round { number, failure });
+        copy.ended.send_replace(ReadRound { number, failure });
     }
 
     async fn read_to_end(self, mut next: Offset, mut take: impl FnMut(&Fetched)) -> Result<(), String> {
@@ -99,7 +99,7 @@ impl SchemaCalls<'_> {
     fn take_in(self, fetched: &Fetched) {
         let mut followed = self.node.schemas.copy.followed.lock();
         followed.take_in(fetched);
-        let mut known = self.node.schemas.known.lock();
+        let mut known = self.node.schemas.cache.lock();
         known.end = known.end.max(followed.end);
     }
 
@@ -108,7 +108,7 @@ impl SchemaCalls<'_> {
         let state = &self.node.schemas;
         if state.copy.followed.lock().registry.damage().is_some() {
             // Another replica may have had the records.
-            let mut anew = Followed::default();
+            let mut anew = AppliedRecords::default();
             let is_read = self.read_to_end(Offset::ZERO, |fetched| anew.take_in(fetched)).await.is_ok();
             let mut followed = state.copy.followed.lock();
             if is_read && anew.registry.damage().is_none() && anew.end >= followed.end {
@@ -133,7 +133,7 @@ impl SchemaCalls<'_> {
     }
 }
 
-impl Followed {
+impl AppliedRecords {
     fn take_in(&mut self, Fetched { start, records, next, is_damaged, .. }: &Fetched) {
         if *is_damaged || *start < self.end {
             let (first, end) = if *is_damaged { (start, *next) } else { (start, self.end) };

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Owner;
-use liftbridge_schemas::{Answer, Code, Find, PartRule, RegistryError};
+use liftbridge_schemas::{Code, LookupAnswer, PartRule, RegistryError, SchemaLookup};
 use liftbridge_types::SchemaName;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::asking::{ASK_INTERVAL, Question};
-use super::rights::Usable;
+use super::resolving::{ASK_INTERVAL, LookupRequest};
+use super::rights::UsableSchemas;
 use crate::broker::Broker;
 
 /// How long a request waits for the registry.
@@ -29,8 +29,8 @@ pub(super) struct Lookups {
     pub(super) broker: Broker,
     /// The client of the request. `None` for the server's own.
     pub(super) owner: Option<Owner>,
-    pub(super) usable: Usable,
-    own: BTreeMap<SchemaName, Result<Answer, RegistryError>>,
+    pub(super) usable: UsableSchemas,
+    own: BTreeMap<SchemaName, Result<LookupAnswer, RegistryError>>,
     /// Whether an answer of the last second counts as fresh.
     pub(super) trusts_recent: bool,
     pub(super) is_stalled: Option<watch::Sender<bool>>,
@@ -41,7 +41,7 @@ impl Lookups {
         Self {
             broker: broker.clone(),
             owner: owner.cloned(),
-            usable: Usable::Readable,
+            usable: UsableSchemas::Readable,
             own: BTreeMap::new(),
             trusts_recent,
             is_stalled: None,
@@ -63,20 +63,20 @@ impl Lookups {
     }
 
     /// The answer for a client that may read only some subjects. A hidden schema looks like a missing one.
-    pub(super) fn find_readable(&self, name: &SchemaName, may_read: impl Fn(&str) -> bool) -> Option<Answer> {
-        let missing = Answer { found: None, is_fresh: true };
+    pub(super) fn find_readable(&self, name: &SchemaName, may_read: impl Fn(&str) -> bool) -> Option<LookupAnswer> {
+        let missing = LookupAnswer { found: None, is_fresh: true };
         if name.subject().is_some_and(|subject| !may_read(subject)) {
             return Some(missing);
         }
         let answer = self.find(name)?;
         let is_hidden = answer.found.as_ref().is_some_and(|found| !found.subjects().any(may_read));
         // An old answer may lack the subject under which the client has just registered the schema.
-        Some(if is_hidden { Answer { found: None, ..answer } } else { answer })
+        Some(if is_hidden { LookupAnswer { found: None, ..answer } } else { answer })
     }
 
     /// The answers that the client may use for a value or a key with this rule.
     #[inline]
-    pub(super) fn for_publisher<'a>(&'a self, rule: Option<&'a PartRule>) -> impl Find + 'a {
+    pub(super) fn for_publisher<'a>(&'a self, rule: Option<&'a PartRule>) -> impl SchemaLookup + 'a {
         ForPublisher { lookups: self, rule }
     }
 
@@ -97,24 +97,24 @@ impl Lookups {
     pub(super) async fn refresh(&mut self, name: SchemaName, age_max: Duration, deadline: Instant) {
         // The first answer about a name may be the one that is at hand. It serves if the registry then fails.
         for _ in 0..2 {
-            let age = self.broker.node.schemas.known.lock().get(&name).map(|kept| kept.asked_at.elapsed());
+            let age = self.broker.node.schemas.cache.lock().get(&name).map(|kept| kept.asked_at.elapsed());
             let was_asked = self.own.get(&name).is_some_and(|own| !own.as_ref().is_ok_and(|answer| !answer.is_fresh));
             if was_asked || age.is_some_and(|age| age < age_max) {
                 return;
             }
-            self.learn([name.clone()].into(), deadline).await;
+            self.look_up([name.clone()].into(), deadline).await;
         }
     }
 
     /// Waits for a better answer about each name, or for a [failure](Self::failure).
-    pub(super) async fn learn(&mut self, names: BTreeSet<SchemaName>, mut deadline: Instant) {
+    pub(super) async fn look_up(&mut self, names: BTreeSet<SchemaName>, mut deadline: Instant) {
         // The time may have gone into waiting for a thread. A registry that has not failed yet must get its chance.
         if self.any_failure().is_none() && !self.broker.schemas().is_outside() {
             deadline = deadline.max(Instant::now() + STALL_TIME);
         }
         let ask = async |name: SchemaName| {
             let needs_fresh = self.find(&name).is_some();
-            let question = Question { name: name.clone(), needs_fresh, owner: self.owner.clone(), deadline };
+            let question = LookupRequest { name: name.clone(), needs_fresh, owner: self.owner.clone(), deadline };
             (name, self.broker.schemas().answer(question).await)
         };
         let tell = |is_stalled| self.is_stalled.iter().for_each(|sender| _ = sender.send_replace(is_stalled));
@@ -133,22 +133,22 @@ impl Lookups {
     }
 }
 
-impl Find for Lookups {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
+impl SchemaLookup for Lookups {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
         if let Some(Ok(answer)) = self.own.get(name) {
             return Some(answer.clone());
         }
-        let mut known = self.broker.node.schemas.known.lock();
+        let mut known = self.broker.node.schemas.cache.lock();
         let kept = known.get(name)?;
         let interval = if matches!(name, SchemaName::Latest(_)) { ASK_INTERVAL } else { REFRESH_INTERVAL };
         if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
             kept.refreshed_at = Instant::now();
             let broker = self.broker.clone();
             let deadline = Instant::now() + TIMEOUT;
-            let question = Question { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
+            let question = LookupRequest { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
             self.broker.node.runtime.spawn(async move { broker.schemas().answer(question).await });
         }
-        Some(Answer {
+        Some(LookupAnswer {
             found: kept.found.clone(),
             is_fresh: self.trusts_recent && kept.asked_at.elapsed() < ASK_INTERVAL,
         })
@@ -160,12 +160,12 @@ struct ForPublisher<'a> {
     rule: Option<&'a PartRule>,
 }
 
-impl Find for ForPublisher<'_> {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
+impl SchemaLookup for ForPublisher<'_> {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
         let Self { lookups, rule } = self;
         // A subject with `@` is chosen by the publisher, who would learn its schemas from refusals and from stored
-        // defaults. `Intake::of` asks for the right to a fixed one.
-        let needs_right = rule.is_some_and(PartRule::names_record) && lookups.usable == Usable::Readable;
+        // defaults. `SchemaChecker::of` asks for the right to a fixed one.
+        let needs_right = rule.is_some_and(PartRule::names_record) && lookups.usable == UsableSchemas::Readable;
         let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| needs_right) else {
             return lookups.find(name);
         };

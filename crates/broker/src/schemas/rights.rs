@@ -26,7 +26,7 @@ pub(super) fn denial(broker: &Broker, rules: &SchemaRules, client: Option<&Owner
 
 /// The schemas that a message may name, if its stream has `@` in its subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Usable {
+pub(super) enum UsableSchemas {
     /// Those that its publisher may read.
     Readable,
     All,
@@ -36,11 +36,11 @@ pub(super) enum Usable {
 ///
 /// Its publisher may never hear of a refusal, so another team's stream must not depend on the publisher's rights. But
 /// with a stream of its own, it could test guesses against any hidden schema.
-pub(super) fn usable_by_subject(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> Usable {
+pub(super) fn usable_by_subject(broker: &Broker, rules: &SchemaRules, client: Option<&Owner>) -> UsableSchemas {
     let names_record = [&rules.value, &rules.key].into_iter().flatten().any(|rule| rule.names_record());
     match client.and_then(Owner::identity) {
-        Some(client) if names_record && !manages(broker, rules, client) => Usable::All,
-        _ => Usable::Readable,
+        Some(client) if names_record && !manages(broker, rules, client) => UsableSchemas::All,
+        _ => UsableSchemas::Readable,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{Intake, PublishError};
+use liftbridge_broker::{PublishError, SchemaChecker};
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{Message, Offset};
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ pub(super) struct IncompleteCheck {
 
 impl Fetcher {
     /// `None` for a mirror, and for a merge without a check.
-    pub(super) fn schema_check(&self) -> Option<Intake> {
+    pub(super) fn schema_check(&self) -> Option<SchemaChecker> {
         let is_ignored = self.assignment.source.options.as_ref().is_some_and(|options| options.ignores_schemas);
         if is_ignored || !matches!(self.assignment.mode, FetcherMode::Merge(_)) {
             return None;
@@ -33,7 +33,11 @@ impl Fetcher {
     }
 
     /// Checks batches that follow each other without a gap.
-    pub(super) async fn check_merged(&self, mut intake: Intake, batches: &[Batch]) -> Result<(), IncompleteCheck> {
+    pub(super) async fn check_merged(
+        &self,
+        mut checker: SchemaChecker,
+        batches: &[Batch],
+    ) -> Result<(), IncompleteCheck> {
         let began = Instant::now();
         let now = self.links.local().now();
         for batch in batches {
@@ -49,7 +53,7 @@ impl Fetcher {
                 }
                 if !record.is_expired(now) {
                     let message = Message { key: record.key, value: record.value, headers: record.headers };
-                    let verdict = intake.check_copy(&message).await;
+                    let verdict = checker.check_copy(&message).await;
                     verdict.map_err(|error| refused(self.failed_check(record.offset, error)))?;
                 }
                 tokio::task::consume_budget().await;

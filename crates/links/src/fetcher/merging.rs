@@ -204,8 +204,8 @@ impl Merge<'_> {
     /// Stores the batches as far as they pass the stream's schema check.
     async fn check_and_store(&mut self, batches: &[Batch], end: Offset) -> Result<(), CopyStatus> {
         let fetcher = self.fetcher;
-        if let Some(intake) = fetcher.schema_check()
-            && let Err(IncompleteCheck { passed_to, status }) = Box::pin(fetcher.check_merged(intake, batches)).await
+        if let Some(checker) = fetcher.schema_check()
+            && let Err(IncompleteCheck { passed_to, status }) = Box::pin(fetcher.check_merged(checker, batches)).await
         {
             let offsets = self.next..passed_to;
             let passed: Result<Vec<Batch>, _> = batches.iter().filter_map(|it| it.part(&offsets).transpose()).collect();

@@ -2,19 +2,19 @@
 
 use super::{Avro, Shape, TypeId};
 use crate::input::{Input, Items};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 impl Avro {
-    pub(crate) fn check(&self, value: &[u8]) -> Result<(), Misfit> {
+    pub(crate) fn check(&self, value: &[u8]) -> Result<(), Mismatch> {
         let mut input = Input(value);
         self.pass(self.root, &mut input, &mut Items::default(), 0)?;
         match input.0.len() {
             0 => Ok(()),
-            count => Err(Misfit::new(format_args!("{count} bytes are left after the last field"))),
+            count => Err(Mismatch::new(format_args!("{count} bytes are left after the last field"))),
         }
     }
 
-    fn pass(&self, id: TypeId, input: &mut Input<'_>, items: &mut Items, depth: usize) -> Result<(), Misfit> {
+    fn pass(&self, id: TypeId, input: &mut Input<'_>, items: &mut Items, depth: usize) -> Result<(), Mismatch> {
         items.count(depth)?;
         match &self.types[id].shape {
             Shape::Null => Ok(()),
@@ -24,7 +24,7 @@ impl Avro {
             Shape::Float => input.take(4).map(drop),
             Shape::Double => input.take(8).map(drop),
             Shape::Bytes => bytes(input).map(drop),
-            Shape::String => length(input).and_then(|count| input.pass_text(count)),
+            Shape::String => length(input).and_then(|count| input.skip_text(count)),
             Shape::Fixed(size) => input.take(*size).map(drop),
             Shape::Enum(symbols) => choice(input, &symbols.names, "symbol").map(drop),
             Shape::Union(branches) => self.pass(*choice(input, branches, "branch")?, input, items, depth),
@@ -42,43 +42,43 @@ impl Avro {
 }
 
 #[inline]
-pub(super) fn boolean(input: &mut Input<'_>) -> Result<bool, Misfit> {
+pub(super) fn boolean(input: &mut Input<'_>) -> Result<bool, Mismatch> {
     match input.array()? {
         [byte @ (0 | 1)] => Ok(byte == 1),
-        _ => Err(Misfit::expected("a boolean", "another byte")),
+        _ => Err(Mismatch::expected("a boolean", "another byte")),
     }
 }
 
 #[inline]
-pub(super) fn int(input: &mut Input<'_>) -> Result<i32, Misfit> {
-    input.zigzag()?.try_into().map_err(|_| Misfit::expected("an int", "a larger number"))
+pub(super) fn int(input: &mut Input<'_>) -> Result<i32, Mismatch> {
+    input.zigzag()?.try_into().map_err(|_| Mismatch::expected("an int", "a larger number"))
 }
 
 #[inline]
-fn length(input: &mut Input<'_>) -> Result<u64, Misfit> {
-    input.zigzag()?.try_into().map_err(|_| Misfit::new("a length is negative"))
+fn length(input: &mut Input<'_>) -> Result<u64, Mismatch> {
+    input.zigzag()?.try_into().map_err(|_| Mismatch::new("a length is negative"))
 }
 
 #[inline]
-pub(super) fn bytes<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
+pub(super) fn bytes<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Mismatch> {
     length(input).and_then(|count| input.take(count))
 }
 
-pub(super) fn string<'a>(input: &mut Input<'a>) -> Result<&'a str, Misfit> {
+pub(super) fn string<'a>(input: &mut Input<'a>) -> Result<&'a str, Mismatch> {
     length(input).and_then(|count| input.text(count))
 }
 
 #[inline]
-pub(super) fn choice<'a, T>(input: &mut Input<'_>, all: &'a [T], what: &str) -> Result<&'a T, Misfit> {
+pub(super) fn choice<'a, T>(input: &mut Input<'_>, all: &'a [T], what: &str) -> Result<&'a T, Mismatch> {
     let chosen = usize::try_from(input.zigzag()?).ok().and_then(|position| all.get(position));
-    chosen.ok_or_else(|| Misfit::new(format_args!("the schema has no such {what}")))
+    chosen.ok_or_else(|| Mismatch::new(format_args!("the schema has no such {what}")))
 }
 
 /// Reads the items of an array or a map. `item` must bound their number.
 pub(super) fn blocks<'a>(
     input: &mut Input<'a>,
-    mut item: impl FnMut(&mut Input<'a>, u64) -> Result<(), Misfit>,
-) -> Result<(), Misfit> {
+    mut item: impl FnMut(&mut Input<'a>, u64) -> Result<(), Mismatch>,
+) -> Result<(), Mismatch> {
     let mut first = 0_u64;
     loop {
         let count = input.zigzag()?;
@@ -90,7 +90,7 @@ pub(super) fn blocks<'a>(
         let end = first.saturating_add(count.unsigned_abs());
         (first..end).try_for_each(|index| item(input, index))?;
         if size.is_some_and(|size| size != (before - input.0.len()) as u64) {
-            return Err(Misfit::new("a block of items has another size than it says"));
+            return Err(Mismatch::new("a block of items has another size than it says"));
         }
         first = end;
     }

@@ -3,7 +3,7 @@
 use super::{Avro, Record, Shape, Type, TypeId};
 use crate::budget::Budget;
 use crate::comparison::{Comparison, Verdict};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 #[derive(Clone, Copy)]
 struct Sides<'a> {
@@ -18,11 +18,11 @@ impl Avro {
 }
 
 impl Sides<'_> {
-    fn reads(self, reader: TypeId, writer: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn reads(self, reader: TypeId, writer: TypeId, memory: &mut Comparison) -> Result<(), Mismatch> {
         memory.once([reader, writer], |memory| self.compare(reader, writer, memory))
     }
 
-    fn compare(self, reader_id: TypeId, writer_id: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn compare(self, reader_id: TypeId, writer_id: TypeId, memory: &mut Comparison) -> Result<(), Mismatch> {
         use Shape as S;
         let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
         memory.steps(name_steps(&reader.name, &reader.aliases))?;
@@ -39,43 +39,48 @@ impl Sides<'_> {
             (S::Array(own), S::Array(other)) | (S::Map(own), S::Map(other)) => self.reads(*own, *other, memory),
             (S::Fixed(own), S::Fixed(other)) if reader.stands_for(writer) => match own == other {
                 true => Ok(()),
-                false => Err(Misfit::new(format_args!("{own} bytes cannot be read from {other} bytes"))),
+                false => Err(Mismatch::new(format_args!("{own} bytes cannot be read from {other} bytes"))),
             },
             (S::Enum(own), S::Enum(other)) if reader.stands_for(writer) => {
                 for symbol in other.names.iter().filter(|_| !own.has_default) {
                     memory.steps(1 + name_steps(symbol, &[]))?;
                     if !own.positions.contains_key(symbol) {
-                        return Err(Misfit::new(format_args!("the enum lacks `{symbol}`, and has no default")));
+                        return Err(Mismatch::new(format_args!("the enum lacks `{symbol}`, and has no default")));
                     }
                 }
                 Ok(())
             }
             (S::Record(own), S::Record(other)) if reader.stands_for(writer) => self.fields_read(own, other, memory),
-            _ => Err(Misfit::new(format_args!("`{}` cannot read `{}`", reader.name, writer.name))),
+            _ => Err(Mismatch::new(format_args!("`{}` cannot read `{}`", reader.name, writer.name))),
         }
     }
 
-    fn some_branch_reads(self, branches: &[TypeId], writer_id: TypeId, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn some_branch_reads(
+        self,
+        branches: &[TypeId],
+        writer_id: TypeId,
+        memory: &mut Comparison,
+    ) -> Result<(), Mismatch> {
         let (writer, mut nearest) = (&self.writer.types[writer_id], None);
         for branch in branches {
-            let Err(misfit) = self.reads(*branch, writer_id, memory) else { return Ok(()) };
+            let Err(mismatch) = self.reads(*branch, writer_id, memory) else { return Ok(()) };
             let reader = &self.reader.types[*branch];
             memory.steps(1 + name_steps(&reader.name, &reader.aliases))?;
             if reader.stands_for(writer) {
-                nearest = Some(misfit);
+                nearest = Some(mismatch);
             }
         }
-        Err(nearest.unwrap_or_else(|| Misfit::new(format_args!("the union has no branch for `{}`", writer.name))))
+        Err(nearest.unwrap_or_else(|| Mismatch::new(format_args!("the union has no branch for `{}`", writer.name))))
     }
 
-    fn fields_read(self, reader: &Record, writer: &Record, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn fields_read(self, reader: &Record, writer: &Record, memory: &mut Comparison) -> Result<(), Mismatch> {
         for field in &reader.fields {
             memory.steps(1 + name_steps(&field.name, &field.aliases))?;
             let written = std::iter::once(&field.name).chain(&field.aliases).find_map(|it| writer.positions.get(it));
             let verdict = match written {
                 Some(position) => self.reads(field.type_id, writer.fields[*position].type_id, memory),
                 None if field.default.is_some() => Ok(()),
-                None => Err(Misfit::new("it has no default")),
+                None => Err(Mismatch::new("it has no default")),
             };
             verdict.map_err(|it| it.within(&field.name))?;
         }

@@ -7,12 +7,12 @@ use super::check::{blocks, boolean, bytes, choice, int, string};
 use super::{Avro, Logical, Shape, Type, TypeId};
 use crate::input::Input;
 use crate::limits::JSON_BYTES_MAX;
-use crate::misfit::Misfit;
-use crate::numbers::{Whole, out_of_range};
+use crate::mismatch::Mismatch;
+use crate::numbers::{BigInteger, out_of_range};
 use crate::row::{separate, write_json, write_name};
 
 impl Avro {
-    pub(crate) fn decode(&self, value: &[u8]) -> Result<Vec<u8>, Misfit> {
+    pub(crate) fn decode(&self, value: &[u8]) -> Result<Vec<u8>, Mismatch> {
         // This bounds the depth and the items, too.
         self.check(value)?;
         let mut json = Vec::with_capacity(2 * value.len());
@@ -20,7 +20,7 @@ impl Avro {
         Ok(json)
     }
 
-    fn write(&self, id: TypeId, input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    fn write(&self, id: TypeId, input: &mut Input<'_>, json: &mut Vec<u8>) -> Result<(), Mismatch> {
         let Type { shape, logical, .. } = &self.types[id];
         match shape {
             Shape::Null => json.extend_from_slice(b"null"),
@@ -59,7 +59,7 @@ impl Avro {
                 json.push(b'}');
             }
         }
-        if json.len() > JSON_BYTES_MAX { Err(Misfit::too_much_json()) } else { Ok(()) }
+        if json.len() > JSON_BYTES_MAX { Err(Mismatch::too_much_json()) } else { Ok(()) }
     }
 
     /// A value that another branch could take is wrapped in the name of its own, as in `{"long":1}`.
@@ -69,7 +69,7 @@ impl Avro {
         wrapped: &[bool],
         input: &mut Input<'_>,
         json: &mut Vec<u8>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let is_ambiguous = *choice(&mut Input(input.0), wrapped, "branch")?;
         let id = *choice(input, branches, "branch")?;
         let own = &self.types[id];
@@ -118,10 +118,10 @@ fn write_float<T: Copy + Into<f64> + serde::Serialize>(number: T, json: &mut Vec
     }
 }
 
-fn write_bytes(bytes: &[u8], logical: Option<Logical>, json: &mut Vec<u8>) -> Result<(), Misfit> {
+fn write_bytes(bytes: &[u8], logical: Option<Logical>, json: &mut Vec<u8>) -> Result<(), Mismatch> {
     match logical {
         Some(Logical::Decimal { scale, .. }) => {
-            json.extend_from_slice(Whole::of_bytes(bytes).ok_or_else(out_of_range)?.text(scale).as_bytes());
+            json.extend_from_slice(BigInteger::of_bytes(bytes).ok_or_else(out_of_range)?.text(scale).as_bytes());
         }
         _ => write_json(&STANDARD.encode(bytes), json),
     }

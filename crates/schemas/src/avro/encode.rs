@@ -4,8 +4,8 @@ use super::{Avro, Field, Logical, Record, Shape, Type, TypeId};
 use crate::budget::Budget;
 use crate::input::{Items, write_count, write_zigzag};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
-use crate::misfit::Misfit;
-use crate::numbers::{Whole, float, integer, out_of_range};
+use crate::mismatch::Mismatch;
+use crate::numbers::{BigInteger, float, integer, out_of_range};
 use crate::row::{Cell, Member, RowRules, given_twice};
 
 /// A refusal is cut before it has named so many branches.
@@ -40,7 +40,7 @@ impl Avro {
         rules: RowRules,
         budget: &Budget,
         bytes: &mut Vec<u8>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let mut writer = Writer { avro: self, bytes, items: Items::default(), budget };
         let written = writer.any(self.root, row, Source { rules, ..Source::default() });
         // A union or a default may have given another reason for the failure.
@@ -50,11 +50,11 @@ impl Avro {
 }
 
 impl Writer<'_> {
-    fn any(&mut self, id: TypeId, cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+    fn any(&mut self, id: TypeId, cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
         self.items.count(source.depth)?;
         self.budget.spend(reading_steps(cell, source.rules))?;
         if self.bytes.len() > JSON_BYTES_MAX {
-            return Err(Misfit::new("with its defaults the value is too large"));
+            return Err(Mismatch::new("with its defaults the value is too large"));
         }
         let own = &self.avro.types[id];
         match (&own.shape, cell) {
@@ -75,7 +75,7 @@ impl Writer<'_> {
         }
     }
 
-    fn scalar(&mut self, own: &Type, cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+    fn scalar(&mut self, own: &Type, cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
         let (rules, logical) = (source.rules, own.logical.filter(|_| !source.is_default));
         match &own.shape {
             Shape::Boolean => self.bytes.push(rules.flag(cell)?.into()),
@@ -92,13 +92,13 @@ impl Writer<'_> {
                 let bytes = bytes_of(cell, logical, source)?;
                 let missing = size.checked_sub(bytes.len() as u64).and_then(|it| u16::try_from(it).ok());
                 let missing = missing.filter(|count| *count == 0 || logical.is_some());
-                let missing = missing.ok_or_else(|| Misfit::expected(format_args!("{size} bytes"), bytes.len()))?;
+                let missing = missing.ok_or_else(|| Mismatch::expected(format_args!("{size} bytes"), bytes.len()))?;
                 let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
                 self.bytes.extend(std::iter::repeat_n(sign, missing.into()).chain(bytes));
             }
             Shape::Enum(symbols) => {
                 let position = symbols.positions.get(cell.text()?);
-                write_count(*position.ok_or_else(|| Misfit::new("the enum has no such symbol"))?, self.bytes);
+                write_count(*position.ok_or_else(|| Mismatch::new("the enum has no such symbol"))?, self.bytes);
             }
             _ if *cell == Cell::Null => {}
             _ => return Err(cell.is_not("null")),
@@ -114,8 +114,8 @@ impl Writer<'_> {
     fn block<T>(
         &mut self,
         all: &[T],
-        mut write: impl FnMut(&mut Self, usize, &T) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        mut write: impl FnMut(&mut Self, usize, &T) -> Result<(), Mismatch>,
+    ) -> Result<(), Mismatch> {
         if !all.is_empty() {
             write_count(all.len(), self.bytes);
         }
@@ -125,7 +125,7 @@ impl Writer<'_> {
     }
 
     /// Takes the branch that the value is wrapped in, or else the first one that fits.
-    fn union(&mut self, branches: &[TypeId], cell: &Cell<'_>, source: Source) -> Result<(), Misfit> {
+    fn union(&mut self, branches: &[TypeId], cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
         self.budget.spend(branches.len() / 2)?;
         let types = &self.avro.types;
         let is_null = |id: &TypeId| matches!(types[*id].shape, Shape::Null);
@@ -143,11 +143,11 @@ impl Writer<'_> {
                 write_count(position, writer.bytes);
                 writer.any(branches[position], cell, source)
             });
-            let Err(misfit) = written else { return Ok(()) };
+            let Err(mismatch) = written else { return Ok(()) };
             if self.items.are_too_many() || self.budget.check().is_err() {
-                return Err(misfit);
+                return Err(mismatch);
             }
-            first.get_or_insert(misfit);
+            first.get_or_insert(mismatch);
             tried_count += 1;
         }
         Err(first.filter(|_| tried_count == 1 || wrapped.is_some()).unwrap_or_else(|| {
@@ -157,15 +157,15 @@ impl Writer<'_> {
     }
 
     /// Leaves no bytes if it fails.
-    fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
+    fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Mismatch>) -> Result<(), Mismatch> {
         let before = self.bytes.len();
-        write(self).inspect_err(|misfit| {
-            self.budget.count(misfit.memory_bytes() / 8 + (self.bytes.len() - before) / 16);
+        write(self).inspect_err(|mismatch| {
+            self.budget.count(mismatch.memory_bytes() / 8 + (self.bytes.len() - before) / 16);
             self.bytes.truncate(before);
         })
     }
 
-    fn record(&mut self, record: &Record, members: &[Member<'_>], source: Source) -> Result<(), Misfit> {
+    fn record(&mut self, record: &Record, members: &[Member<'_>], source: Source) -> Result<(), Mismatch> {
         self.budget.spend(record.fields.len() / 8)?;
         let mut cells = vec![None; record.fields.len()];
         for (index, Member { name, cell }) in members.iter().enumerate() {
@@ -182,11 +182,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn field(&mut self, field: &Field, cell: Option<&Cell<'_>>, source: Source) -> Result<(), Misfit> {
+    fn field(&mut self, field: &Field, cell: Option<&Cell<'_>>, source: Source) -> Result<(), Mismatch> {
         let fits =
             |writer: &mut Self, cell: &Cell<'_>| writer.attempt(|it| it.any(field.type_id, cell, source)).is_ok();
         let default = |writer: &mut Self, reason: &str| {
-            let text = field.default.as_deref().ok_or_else(|| Misfit::new(reason))?;
+            let text = field.default.as_deref().ok_or_else(|| Mismatch::new(reason))?;
             writer.budget.spend(parsing_steps(text))?;
             let default = Cell::parse(text)?;
             let inner = Source { is_default: true, depth: source.depth, ..Source::default() };
@@ -195,7 +195,7 @@ impl Writer<'_> {
                 // The outermost default names the fault.
                 return written;
             }
-            written.map_err(|it| Misfit::new(format_args!("its default in the schema is wrong: {}", it.reason())))
+            written.map_err(|it| Mismatch::new(format_args!("its default in the schema is wrong: {}", it.reason())))
         };
         match cell {
             None if field.default.is_none() && fits(self, &Cell::Null) => Ok(()),
@@ -236,23 +236,23 @@ fn parsing_steps(json: &str) -> usize {
 }
 
 /// An integer. A time may be text, or the stored number.
-fn count_of(cell: &Cell<'_>, logical: Option<Logical>, rules: RowRules) -> Result<i64, Misfit> {
+fn count_of(cell: &Cell<'_>, logical: Option<Logical>, rules: RowRules) -> Result<i64, Mismatch> {
     match (logical, cell) {
         (Some(Logical::Time(time)), Cell::Text(text)) => text.trim_ascii().parse().or_else(|_| time.count(text)),
         _ => integer(&rules.digits(cell, false)?),
     }
 }
 
-fn bytes_of(cell: &Cell<'_>, logical: Option<Logical>, source: Source) -> Result<Vec<u8>, Misfit> {
+fn bytes_of(cell: &Cell<'_>, logical: Option<Logical>, source: Source) -> Result<Vec<u8>, Mismatch> {
     match logical {
         Some(Logical::Decimal { precision, scale }) => {
-            let number = Whole::scaled(&source.rules.digits(cell, true)?, scale)?;
-            let too_long = || Misfit::new(format_args!("the number has more than {precision} digits"));
+            let number = BigInteger::scaled(&source.rules.digits(cell, true)?, scale)?;
+            let too_long = || Mismatch::new(format_args!("the number has more than {precision} digits"));
             (number.digit_count() <= precision).then(|| number.to_bytes()).ok_or_else(too_long)
         }
         _ if source.is_default => {
             let bytes = cell.text()?.chars().map(u8::try_from).collect::<Result<_, _>>();
-            bytes.map_err(|_| Misfit::expected("characters up to U+00FF", "another one"))
+            bytes.map_err(|_| Mismatch::expected("characters up to U+00FF", "another one"))
         }
         _ => cell.bytes(),
     }

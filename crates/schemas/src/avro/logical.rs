@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::Shape;
 use crate::data_type::DataType;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::numbers::{DECIMAL_DIGITS_MAX, out_of_range};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
@@ -81,7 +81,7 @@ impl Time {
         }
     }
 
-    pub(super) fn count(self, text: &str) -> Result<i64, Misfit> {
+    pub(super) fn count(self, text: &str) -> Result<i64, Mismatch> {
         let (start, text) = (DateTime::UNIX_EPOCH.naive_utc(), text.trim_ascii());
         let (time, example) = match self.form {
             Form::Date => (text.parse::<NaiveDate>().map(|it| it.and_time(start.time())), "2026-12-24"),
@@ -89,10 +89,11 @@ impl Time {
             Form::Instant => (DateTime::parse_from_rfc3339(text).map(|it| it.naive_utc()), "2026-12-24T10:00:00Z"),
             Form::Local => (text.replacen(' ', "T", 1).parse::<NaiveDateTime>(), "2026-12-24T10:00:00"),
         };
-        let since = time.map_err(|_| Misfit::expected(format_args!("a time such as {example}"), "other text"))? - start;
+        let since =
+            time.map_err(|_| Mismatch::expected(format_args!("a time such as {example}"), "other text"))? - start;
         let nanos = i128::from(since.num_seconds()) * NANOS_PER_SECOND + i128::from(since.subsec_nanos());
         if nanos % self.unit_nanos != 0 {
-            return Err(Misfit::new("the time has more digits than the field keeps"));
+            return Err(Mismatch::new("the time has more digits than the field keeps"));
         }
         (nanos / self.unit_nanos).try_into().map_err(|_| out_of_range())
     }

@@ -11,7 +11,7 @@ use super::{Avro, Field, Logical, Record, Shape, Symbols, Type, TypeId};
 use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::limits::DEPTH_MAX;
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 use crate::row::{separate, write_json, write_name};
 
 type Object = Map<String, Value>;
@@ -53,9 +53,9 @@ impl Avro {
 }
 
 impl Parser<'_> {
-    fn document(&mut self, text: &str) -> Result<TypeId, Misfit> {
+    fn document(&mut self, text: &str) -> Result<TypeId, Mismatch> {
         (self.text, self.imported_count) = (Vec::new(), self.types.len());
-        self.any(&serde_json::from_str(text).map_err(Misfit::no_json)?, Scope::default())
+        self.any(&serde_json::from_str(text).map_err(Mismatch::no_json)?, Scope::default())
     }
 
     fn add(&mut self, shape: Shape, name: &str) -> TypeId {
@@ -63,24 +63,24 @@ impl Parser<'_> {
         self.types.len() - 1
     }
 
-    fn any(&mut self, json: &Value, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn any(&mut self, json: &Value, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let scope = Scope { depth: scope.depth + 1, ..scope };
         self.budget.spend(size_of::<Type>() + scope.namespace.len())?;
         match json {
-            _ if scope.depth > DEPTH_MAX => Err(Misfit::too_deep()),
+            _ if scope.depth > DEPTH_MAX => Err(Mismatch::too_deep()),
             Value::String(name) => self.by_name(name, scope),
             Value::Array(branches) => self.union(branches, scope),
             Value::Object(object) => self.object(object, scope),
-            _ => Err(Misfit::new("a type is a name, an array or an object")),
+            _ => Err(Mismatch::new("a type is a name, an array or an object")),
         }
     }
 
-    fn by_name(&mut self, name: &str, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn by_name(&mut self, name: &str, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let defined = self.named.get(&full_name(name, scope.namespace)).or(self.named.get(name)).copied();
         let id = match (primitive(name), defined) {
             (Some(shape), _) => self.add(shape, name),
             (None, Some(id)) => id,
-            (None, None) => return Err(Misfit::new(format_args!("`{name}` is no type, and no reference has it"))),
+            (None, None) => return Err(Mismatch::new(format_args!("`{name}` is no type, and no reference has it"))),
         };
         let Type { name, .. } = &self.types[id];
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", name));
@@ -97,7 +97,7 @@ impl Parser<'_> {
         Ok(id)
     }
 
-    fn union(&mut self, branches: &[Value], scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn union(&mut self, branches: &[Value], scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
         self.text.push(b'[');
         for branch in branches {
@@ -105,7 +105,7 @@ impl Parser<'_> {
             let id = self.any(branch, scope)?;
             let Type { shape, name, .. } = &self.types[id];
             if matches!(shape, Shape::Union(_)) || !names.insert(name.clone()) {
-                return Err(Misfit::new(format_args!("a union has another `{name}`")));
+                return Err(Mismatch::new(format_args!("a union has another `{name}`")));
             }
             ids.push(id);
         }
@@ -113,7 +113,7 @@ impl Parser<'_> {
         Ok(self.add(Shape::Union(ids), "union"))
     }
 
-    fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let word = text(object, "type")?;
         let is_complex = matches!(word, "record" | "error" | "enum" | "fixed" | "array" | "map");
         if !is_complex && (object.len() == 1 || primitive(word).is_none()) {
@@ -138,22 +138,22 @@ impl Parser<'_> {
         Ok(id)
     }
 
-    fn inner(&mut self, object: &Object, member: &str, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn inner(&mut self, object: &Object, member: &str, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         write_name(member, &mut self.text);
         self.any(required(object, member)?, scope)
     }
 
-    fn named_type(&mut self, word: &str, object: &Object, scope: Scope<'_>) -> Result<TypeId, Misfit> {
+    fn named_type(&mut self, word: &str, object: &Object, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let given = object.get("namespace").and_then(Value::as_str).unwrap_or(scope.namespace);
         let name = full_name(text(object, "name")?, given);
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", &name));
         check_name(short)?;
         if name.len() > FULL_NAME_BYTES_MAX {
-            return Err(Misfit::new(format_args!("a full name has more than {FULL_NAME_BYTES_MAX} bytes")));
+            return Err(Mismatch::new(format_args!("a full name has more than {FULL_NAME_BYTES_MAX} bytes")));
         }
         // Two references may both define a type that they share.
         if primitive(&name).is_some() || self.named.get(&name).is_some_and(|id| *id >= self.imported_count) {
-            return Err(Misfit::new(format_args!("the type `{name}` is defined twice")));
+            return Err(Mismatch::new(format_args!("the type `{name}` is defined twice")));
         }
         // A record's fields may name the record, so it has its place first.
         let id = self.add(Shape::Record(Record::default()), &name);
@@ -174,7 +174,7 @@ impl Parser<'_> {
         Ok(id)
     }
 
-    fn record(&mut self, object: &Object, scope: Scope<'_>) -> Result<Record, Misfit> {
+    fn record(&mut self, object: &Object, scope: Scope<'_>) -> Result<Record, Mismatch> {
         let mut fields = Vec::new();
         write_name("fields", &mut self.text);
         self.text.push(b'[');
@@ -220,7 +220,7 @@ fn primitive(name: &str) -> Option<Shape> {
     })
 }
 
-fn symbols(object: &Object) -> Result<Symbols, Misfit> {
+fn symbols(object: &Object) -> Result<Symbols, Mismatch> {
     required(object, "symbols")?;
     let names = texts(object, "symbols")?;
     names.iter().try_for_each(|name| check_name(name))?;
@@ -231,11 +231,11 @@ fn symbols(object: &Object) -> Result<Symbols, Misfit> {
     Ok(Symbols { names, positions, has_default: default.is_some() })
 }
 
-fn positions<'a>(names: impl Iterator<Item = &'a String>) -> Result<BTreeMap<String, usize>, Misfit> {
+fn positions<'a>(names: impl Iterator<Item = &'a String>) -> Result<BTreeMap<String, usize>, Mismatch> {
     let mut positions = BTreeMap::new();
     for (position, name) in names.enumerate() {
         if positions.insert(name.clone(), position).is_some() {
-            return Err(Misfit::new(format_args!("the name `{name}` is there twice")));
+            return Err(Mismatch::new(format_args!("the name `{name}` is there twice")));
         }
     }
     Ok(positions)
@@ -246,26 +246,26 @@ fn full_name(name: &str, namespace: &str) -> String {
     if is_full { name.trim_start_matches('.').to_owned() } else { format!("{namespace}.{name}") }
 }
 
-fn check_name(name: &str) -> Result<(), Misfit> {
+fn check_name(name: &str) -> Result<(), Mismatch> {
     let is_valid = name.starts_with(|it: char| it.is_alphabetic() || it == '_')
         && name.chars().all(|it| it.is_alphanumeric() || it == '_');
-    let invalid = || Misfit::new(format_args!("`{name}` is no name: it takes letters, `_`, and later also digits"));
+    let invalid = || Mismatch::new(format_args!("`{name}` is no name: it takes letters, `_`, and later also digits"));
     is_valid.then_some(()).ok_or_else(invalid)
 }
 
-fn required<'a>(object: &'a Object, member: &str) -> Result<&'a Value, Misfit> {
-    object.get(member).ok_or_else(|| Misfit::new(format_args!("`{member}` is missing")))
+fn required<'a>(object: &'a Object, member: &str) -> Result<&'a Value, Mismatch> {
+    object.get(member).ok_or_else(|| Mismatch::new(format_args!("`{member}` is missing")))
 }
 
-fn text<'a>(object: &'a Object, member: &str) -> Result<&'a str, Misfit> {
+fn text<'a>(object: &'a Object, member: &str) -> Result<&'a str, Mismatch> {
     required(object, member)?.as_str().ok_or_else(|| wrong(member, "a string"))
 }
 
-fn texts(object: &Object, member: &str) -> Result<Vec<String>, Misfit> {
+fn texts(object: &Object, member: &str) -> Result<Vec<String>, Mismatch> {
     let Some(list) = object.get(member) else { return Ok(Vec::new()) };
     serde::Deserialize::deserialize(list).map_err(|_| wrong(member, "an array of strings"))
 }
 
-fn wrong(member: &str, wanted: &str) -> Misfit {
-    Misfit::new(format_args!("`{member}` must be {wanted}"))
+fn wrong(member: &str, wanted: &str) -> Mismatch {
+    Mismatch::new(format_args!("`{member}` must be {wanted}"))
 }

@@ -6,14 +6,14 @@ use jsonschema::json::Json;
 use jsonschema::{Draft, Retrieve, ValidationError, ValidationOptions, Validator};
 use serde_json::Value;
 
+use super::cost_estimate::CostEstimate;
 use super::documents::Documents;
-use super::meter::{self, Counted, Metered, Prices};
+use super::meter::{self, Counted, Metered, StepCosts};
 use super::pattern::{self, Pattern};
 use super::pattern_cost::PatternCost;
 use super::size::children;
-use super::survey::Survey;
 use super::unique::UniqueItems;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 #[derive(Debug)]
 pub(super) enum Checker {
@@ -25,26 +25,26 @@ pub(super) enum Checker {
 #[derive(Debug)]
 pub(super) struct Costly {
     validator: Validator<Metered>,
-    prices: Prices,
+    step_costs: StepCosts,
     /// The patterns of `patternProperties` that backtrack.
     name_patterns: Vec<Arc<Pattern>>,
 }
 
 impl Checker {
-    pub(super) fn quick(documents: &Documents, survey: &Survey) -> Result<Self, ValidationError<'static>> {
-        let options = options(documents, survey)
+    pub(super) fn quick(documents: &Documents, estimate: &CostEstimate) -> Result<Self, ValidationError<'static>> {
+        let options = options(documents, estimate)
             .with_keyword("uniqueItems", |_, value, _| Ok(Box::new(UniqueItems(*value == true))));
         options.build(documents.root().value).map(Self::Quick)
     }
 
     pub(super) fn costly(
         documents: &Documents,
-        survey: &Survey,
-        prices: Prices,
+        estimate: &CostEstimate,
+        step_costs: StepCosts,
     ) -> Result<Self, ValidationError<'static>> {
-        let bytes_max = survey.pattern_bytes_max();
-        let patterns = survey.by_text.clone();
-        let options = options::<Metered>(documents, survey).with_keyword("pattern", move |_, text, _| {
+        let bytes_max = estimate.pattern_bytes_max();
+        let patterns = estimate.by_text.clone();
+        let options = options::<Metered>(documents, estimate).with_keyword("pattern", move |_, text, _| {
             // Only the patterns of the built-in meta-schemas are not listed, and those are simple.
             let unlisted = |text| Arc::new(Pattern::new(text, PatternCost::default(), bytes_max));
             let pattern = text.as_str().map(|text| patterns.get(text).map_or_else(|| unlisted(text), Arc::clone));
@@ -52,11 +52,11 @@ impl Checker {
             Ok(Box::new(pattern.filter(|pattern| pattern.compiles()).ok_or_else(invalid)?))
         });
         let validator = options.build(documents.root().value)?;
-        Ok(Self::Costly(Costly { validator, prices, name_patterns: survey.backtracking_name_patterns() }))
+        Ok(Self::Costly(Costly { validator, step_costs, name_patterns: estimate.backtracking_name_patterns() }))
     }
 
     #[inline]
-    pub(super) fn is_valid(&self, value: &Value) -> Result<bool, Misfit> {
+    pub(super) fn is_valid(&self, value: &Value) -> Result<bool, Mismatch> {
         match self {
             Self::Quick(validator) => Ok(validator.is_valid(value)),
             Self::Costly(costly) => costly.run(value, |validator| validator.is_valid(Counted(value))),
@@ -73,11 +73,14 @@ impl Checker {
 }
 
 impl Costly {
-    fn run<T>(&self, value: &Value, check: impl FnOnce(&Validator<Metered>) -> T) -> Result<T, Misfit> {
+    fn run<T>(&self, value: &Value, check: impl FnOnce(&Validator<Metered>) -> T) -> Result<T, Mismatch> {
         meter::run(|| {
-            meter::set_prices(self.prices);
+            meter::set_step_costs(self.step_costs);
             if !self.name_patterns.is_empty() {
-                meter::set_prices(Prices { name: self.prices.name + self.name_steps(value), ..self.prices });
+                meter::set_step_costs(StepCosts {
+                    name: self.step_costs.name + self.name_steps(value),
+                    ..self.step_costs
+                });
             }
             check(&self.validator)
         })
@@ -99,11 +102,11 @@ impl Costly {
 
 pub(super) fn options<F: Json>(
     documents: &Documents,
-    survey: &Survey,
+    estimate: &CostEstimate,
 ) -> ValidationOptions<'static, Arc<dyn Retrieve>, F> {
     let options = jsonschema::options_for()
         .should_validate_formats(false)
-        .with_pattern_options(pattern::options(survey.pattern_bytes_max()))
+        .with_pattern_options(pattern::options(estimate.pattern_bytes_max()))
         .with_retriever(documents.clone());
     // Confluent's registry has the same default.
     if documents.root().get("$schema").is_none() { options.with_draft(Draft::Draft7) } else { options }

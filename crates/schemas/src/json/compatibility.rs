@@ -10,7 +10,7 @@ use super::size::{reading_steps, text_bytes};
 use super::types::{Types, values_of};
 use crate::budget::Budget;
 use crate::comparison::{Comparison, Verdict};
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The keywords that restrict values, and that may not change because their effect is not compared. Words that are no
 /// keywords have no effect on values.
@@ -38,7 +38,7 @@ static ANYTHING: Value = Value::Bool(true);
 
 /// The values of one branch of the writer: they fit all parts, and have one of the types.
 #[derive(Clone)]
-struct Written<'a> {
+struct WriterBranch<'a> {
     parts: Vec<Node<'a>>,
     types: Types,
 }
@@ -57,7 +57,7 @@ impl JsonSchema {
     }
 }
 
-impl<'a> Written<'a> {
+impl<'a> WriterBranch<'a> {
     fn all(&self, keyword: &'a str) -> impl Iterator<Item = Node<'a>> {
         self.parts.iter().filter_map(move |part| part.get(keyword))
     }
@@ -67,15 +67,15 @@ impl<'a> Written<'a> {
     fn in_some_part(
         &self,
         keywords: &[&str],
-        mut holds: impl FnMut(Node<'a>) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        mut holds: impl FnMut(Node<'a>) -> Result<(), Mismatch>,
+    ) -> Result<(), Mismatch> {
         let mut parts = self.parts.iter().copied().filter(|part| keywords.iter().any(|it| part.get(it).is_some()));
         holds(parts.next().unwrap_or(self.parts[0])).or_else(|first| parts.find_map(|it| holds(it).ok()).ok_or(first))
     }
 }
 
 impl Rules {
-    fn reads(self, reader: Node<'_>, writer: Node<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn reads(self, reader: Node<'_>, writer: Node<'_>, memory: &mut Comparison) -> Result<(), Mismatch> {
         let whole = |memory: &mut _| self.reads_branches(reader, parts_of(writer, memory)?, 0, memory);
         memory.once([reader.address(), writer.address()], whole)
     }
@@ -87,12 +87,12 @@ impl Rules {
         parts: Vec<Node<'_>>,
         first: usize,
         memory: &mut Comparison,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         parts.iter().try_for_each(|part| memory.steps(part.lookup_steps() / 32))?;
         memory.steps(parts.len())?;
         let choice = (first..parts.len()).find_map(|at| Some((at, parts[at].get("anyOf").or(parts[at].get("oneOf"))?)));
         let Some((at, branches)) = choice else {
-            return self.reads_branch(reader, &Written { types: Types::of(&parts), parts }, memory);
+            return self.reads_branch(reader, &WriterBranch { types: Types::of(&parts), parts }, memory);
         };
         branches.each().try_for_each(|branch| {
             memory.deeper(|memory| {
@@ -101,10 +101,15 @@ impl Rules {
         })
     }
 
-    fn reads_branch(self, reader: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn reads_branch(
+        self,
+        reader: Node<'_>,
+        written: &WriterBranch<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Mismatch> {
         for part in parts_of(reader, memory)?.into_iter().filter(|_| written.types != Types::NONE) {
             if *part.value == false {
-                return Err(Misfit::new("it is not allowed any more"));
+                return Err(Mismatch::new("it is not allowed any more"));
             }
             for (keyword, own) in part.members() {
                 written.parts.iter().try_for_each(|_| memory.step())?;
@@ -122,14 +127,16 @@ impl Rules {
         part: Node<'_>,
         keyword: &str,
         own: Node<'_>,
-        written: &Written<'_>,
+        written: &WriterBranch<'_>,
         memory: &mut Comparison,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let number = own.value.as_f64();
         let numbers = || written.all(keyword).filter_map(|it| it.value.as_f64());
         let holds = match keyword {
             "type" => match written.types.each().find(|(_, it)| Types::named(own).and(*it) != *it) {
-                Some((name, _)) => return Err(Misfit::new(format_args!("the type `{name}` is not allowed any more"))),
+                Some((name, _)) => {
+                    return Err(Mismatch::new(format_args!("the type `{name}` is not allowed any more")));
+                }
                 None => true,
             },
             "enum" | "const" => {
@@ -156,10 +163,15 @@ impl Rules {
             _ if FIXED.contains(&keyword) => written.all(keyword).any(|other| self.are_same(own, other, memory)),
             _ => true,
         };
-        holds.then_some(()).ok_or_else(|| Misfit::new(format_args!("`{keyword}` is new, narrower or changed")))
+        holds.then_some(()).ok_or_else(|| Mismatch::new(format_args!("`{keyword}` is new, narrower or changed")))
     }
 
-    fn properties_follow(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn properties_follow(
+        self,
+        own: Node<'_>,
+        written: &WriterBranch<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Mismatch> {
         for (name, reader) in own.members() {
             memory.steps(written.parts.len() * (1 + name.len() / 256) / 4)?;
             let is_added_to_open = written.all("properties").all(|it| it.get(name).is_none())
@@ -179,7 +191,7 @@ impl Rules {
                 Err(_) if is_added_to_open => {
                     let reason = "it is added to an open object, so older values may have it with any type. Set \
                                   `additionalProperties: false` from the first version on, or the policy `LENIENT`";
-                    return Err(Misfit::new(reason).within(name));
+                    return Err(Mismatch::new(reason).within(name));
                 }
                 verdict => verdict.map_err(|it| it.within(name))?,
             }
@@ -192,9 +204,9 @@ impl Rules {
         self,
         part: Node<'_>,
         own: Node<'_>,
-        written: &Written<'_>,
+        written: &WriterBranch<'_>,
         memory: &mut Comparison,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         written.in_some_part(&["additionalProperties"], |other| {
             for keyword in ["properties", "patternProperties"] {
                 for (name, writer) in other.get(keyword).into_iter().flat_map(Node::members) {
@@ -205,11 +217,11 @@ impl Rules {
                 }
             }
             let others = self.reads(own, additional(other), memory);
-            others.map_err(|_| Misfit::new("`additionalProperties` is new or narrower"))
+            others.map_err(|_| Mismatch::new("`additionalProperties` is new or narrower"))
         })
     }
 
-    fn items_follow(self, part: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn items_follow(self, part: Node<'_>, written: &WriterBranch<'_>, memory: &mut Comparison) -> Result<(), Mismatch> {
         let count = |it: Node<'_>| tuple_of(it).map_or(0, Vec::len);
         written.in_some_part(&["items", "prefixItems"], |writer| {
             let mut positions = 0..=count(part).max(count(writer));
@@ -217,10 +229,15 @@ impl Rules {
         })
     }
 
-    fn some_branch_follows(self, own: Node<'_>, written: &Written<'_>, memory: &mut Comparison) -> Result<(), Misfit> {
+    fn some_branch_follows(
+        self,
+        own: Node<'_>,
+        written: &WriterBranch<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Mismatch> {
         for (name, types) in written.types.each() {
-            let of_type = Written { types, ..written.clone() };
-            let mut verdict = Err(Misfit::new(format_args!("no branch takes the type `{name}`")));
+            let of_type = WriterBranch { types, ..written.clone() };
+            let mut verdict = Err(Mismatch::new(format_args!("no branch takes the type `{name}`")));
             for branch in own.each() {
                 memory.step()?;
                 if verdict.is_err() && Types::of(&parts_of(branch, memory)?).meets(types) {
@@ -235,7 +252,7 @@ impl Rules {
     /// Whether two values are equal, and their references mean equal things.
     fn are_same(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
         let compare = |memory: &mut _| self.have_same_content(own, other, memory).then_some(());
-        memory.deeper(|memory| compare(memory).ok_or_else(|| Misfit::new("it is changed"))).is_ok()
+        memory.deeper(|memory| compare(memory).ok_or_else(|| Mismatch::new("it is changed"))).is_ok()
     }
 
     fn have_same_content(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
@@ -259,7 +276,7 @@ impl Rules {
     }
 }
 
-fn parts_of<'a>(schema: Node<'a>, memory: &mut Comparison) -> Result<Vec<Node<'a>>, Misfit> {
+fn parts_of<'a>(schema: Node<'a>, memory: &mut Comparison) -> Result<Vec<Node<'a>>, Mismatch> {
     let parts = schema.parts(|steps| memory.steps(steps / 32))?;
     memory.steps(parts.len() / 2)?;
     Ok(parts)
@@ -292,7 +309,7 @@ fn concerned_by(keyword: &str) -> Types {
 }
 
 /// Whether the written numbers stay within an upper bound of `part`, or with `sign` -1 within a lower one.
-fn has_bound(part: Node<'_>, written: &Written<'_>, [inclusive, exclusive]: [&str; 2], sign: f64) -> bool {
+fn has_bound(part: Node<'_>, written: &WriterBranch<'_>, [inclusive, exclusive]: [&str; 2], sign: f64) -> bool {
     // Each is a number, and whether it is allowed itself. In draft 4 the exclusive keyword is a flag.
     let bounds = |node: &Node<'_>| {
         let (inclusive, exclusive) = (&node.value[inclusive], &node.value[exclusive]);
@@ -305,16 +322,16 @@ fn has_bound(part: Node<'_>, written: &Written<'_>, [inclusive, exclusive]: [&st
 fn requires_no_more(
     part: Node<'_>,
     own: Node<'_>,
-    written: &Written<'_>,
+    written: &WriterBranch<'_>,
     memory: &mut Comparison,
-) -> Result<(), Misfit> {
+) -> Result<(), Mismatch> {
     written.all("required").chain([own]).try_for_each(|names| memory.steps(reading_steps(names.value) / 4))?;
     let names = written.all("required").flat_map(Node::each).filter_map(|name| name.value.as_str());
     let required = std::collections::BTreeSet::from_iter(names);
     for name in own.each().filter_map(|name| name.value.as_str()) {
         memory.step()?;
         if !required.contains(name) && part.value["properties"][name].get("default").is_none() {
-            return Err(Misfit::new("it is required now, and has no default").within(name));
+            return Err(Mismatch::new("it is required now, and has no default").within(name));
         }
     }
     Ok(())

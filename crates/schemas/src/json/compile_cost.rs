@@ -1,7 +1,7 @@
 //! Bounds what `jsonschema` spends on compiling. It has no such limit.
 //!
 //! The text tells what it costs to compile each subschema once. But `jsonschema` compiles a subschema again for each
-//! way through other documents that leads to it. A trial finds that cost: it compiles a copy in which each object
+//! way through other documents that leads to it. A dry run finds that cost: it compiles a copy in which each object
 //! has one more keyword, and compiling this keyword pays for the object.
 
 use std::error::Error;
@@ -11,18 +11,18 @@ use jsonschema::{Retrieve, Uri, ValidationError};
 use serde_json::{Map, Value};
 
 use super::checker;
+use super::cost_estimate::CostEstimate;
 use super::documents::Documents;
 use super::size::{children, copy_bytes, own_bytes, reading_steps, text_bytes};
-use super::survey::Survey;
 use super::unique::UniqueItems;
 use crate::budget::{Budget, Exhausted};
 
 /// The steps for one compiled subschema or keyword, without its location.
 const PART_STEPS: usize = 150;
-/// The further steps for a subschema in the trial.
+/// The further steps for a subschema in the dry run.
 const SCHEMA_STEPS: usize = 1200;
-/// The keyword of the trial. It sorts before the real ones, so it is compiled first.
-const TOLL: &str = "!toll";
+/// The keyword of the dry run. It sorts before the real ones, so it is compiled first.
+const COST_KEYWORD: &str = "!toll";
 /// The keywords with several subschemas, and those with one that is not copied.
 const WITH_SEVERAL: [&str; 8] =
     ["allOf", "anyOf", "oneOf", "items", "prefixItems", "properties", "patternProperties", "dependentSchemas"];
@@ -81,32 +81,36 @@ pub(super) fn repeats_work(schema: &Map<String, Value>) -> bool {
     schema.contains_key("unevaluatedProperties") || schema.contains_key("unevaluatedItems")
 }
 
-/// Runs the trial. It fails when the schema is invalid, or the budget is exhausted.
-pub(super) fn try_out(documents: &Documents, survey: &Survey, budget: &Budget) -> Result<(), ValidationError<'static>> {
-    let trial = Arc::new(Budget::new(budget.steps_max));
-    let retriever = Tolled { documents: documents.clone(), budget: Arc::clone(&trial) };
-    let tolls = Arc::clone(&trial);
+/// Does the dry run. It fails when the schema is invalid, or the budget is exhausted.
+pub(super) fn dry_run(
+    documents: &Documents,
+    estimate: &CostEstimate,
+    budget: &Budget,
+) -> Result<(), ValidationError<'static>> {
+    let dry_run_budget = Arc::new(Budget::new(budget.steps_max));
+    let retriever = MeteredRetriever { documents: documents.clone(), budget: Arc::clone(&dry_run_budget) };
+    let keyword_budget = Arc::clone(&dry_run_budget);
     // Each subschema is remembered by all documents on the way to it.
-    let schema_steps = SCHEMA_STEPS + survey.resource_count * (16 + survey.id_bytes_max / 64);
-    let id_bytes = survey.id_bytes_max;
-    // The validator of the trial never runs, so any keyword can stand in.
-    let options = checker::options(documents, survey)
+    let schema_steps = SCHEMA_STEPS + estimate.resource_count * (16 + estimate.id_bytes_max / 64);
+    let id_bytes = estimate.id_bytes_max;
+    // The validator of the dry run never runs, so any keyword can stand in.
+    let options = checker::options(documents, estimate)
         .with_retriever(retriever)
         .with_keyword("pattern", |_, _, _| Ok(Box::new(UniqueItems(false))))
-        .with_keyword(TOLL, move |schema, _, location| {
-            let steps = toll(schema, PART_STEPS + id_bytes + location.as_str().len());
-            tolls.spend(schema_steps + steps).map_err(|it| ValidationError::custom(it.to_string()))?;
+        .with_keyword(COST_KEYWORD, move |schema, _, location| {
+            let steps = subschema_steps(schema, PART_STEPS + id_bytes + location.as_str().len());
+            keyword_budget.spend(schema_steps + steps).map_err(|it| ValidationError::custom(it.to_string()))?;
             Ok(Box::new(UniqueItems(false)))
         });
     let mut root = documents.root().value.clone();
-    add_tolls(&mut root);
+    add_cost_keywords(&mut root);
     let verdict = options.build(&root).map(drop);
     // The text has paid for compiling each subschema once.
-    budget.count(trial.spent().saturating_sub(budget.spent()));
+    budget.count(dry_run_budget.spent().saturating_sub(budget.spent()));
     verdict
 }
 
-fn toll(schema: &Map<String, Value>, part_steps: usize) -> usize {
+fn subschema_steps(schema: &Map<String, Value>, part_steps: usize) -> usize {
     let repeats = repeats_work(schema);
     let content_steps = |keyword: &str, value: &Value| match keyword {
         "$defs" | "definitions" => 0,
@@ -118,36 +122,36 @@ fn toll(schema: &Map<String, Value>, part_steps: usize) -> usize {
     schema.iter().map(|(keyword, value)| part_steps + keyword.len() + content_steps(keyword, value)).sum()
 }
 
-/// The value of a toll is `{}`, which is also valid among the subschemas of `properties` or `$defs`.
-fn add_tolls(value: &mut Value) {
+/// The value of the cost keyword is `{}`, which is also valid among the subschemas of `properties` or `$defs`.
+fn add_cost_keywords(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(add_tolls),
+        Value::Array(items) => items.iter_mut().for_each(add_cost_keywords),
         Value::Object(members) if !members.is_empty() => {
             for (name, inner) in members.iter_mut() {
                 let is_plain = |it: &Value| !it.is_object() && children(it).all(Value::is_string);
                 let takes_no_schema = matches!(name.as_str(), "dependentRequired" | "$vocabulary");
                 if !takes_no_schema || !children(inner).all(is_plain) {
-                    add_tolls(inner);
+                    add_cost_keywords(inner);
                 }
             }
-            members.entry(TOLL).or_insert_with(|| Map::new().into());
+            members.entry(COST_KEYWORD).or_insert_with(|| Map::new().into());
         }
         _ => {}
     }
 }
 
 /// Many addresses can mean one document, and each gets its own copy.
-struct Tolled {
+struct MeteredRetriever {
     documents: Documents,
     budget: Arc<Budget>,
 }
 
-impl Retrieve for Tolled {
+impl Retrieve for MeteredRetriever {
     fn retrieve(&self, address: &Uri<String>) -> Result<Value, Box<dyn Error + Send + Sync>> {
         self.budget.check()?;
         let mut value = self.documents.retrieve(address)?;
         self.budget.spend(copy_bytes(&value))?;
-        add_tolls(&mut value);
+        add_cost_keywords(&mut value);
         Ok(value)
     }
 }

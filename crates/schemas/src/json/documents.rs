@@ -12,7 +12,7 @@ use super::compile_cost;
 use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::limits::DEPTH_MAX;
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 
 /// The most subschemas that apply to one value through `$ref`, `allOf` and their like.
 const APPLIED_MAX: usize = 100_000;
@@ -54,11 +54,11 @@ impl Documents {
     /// Also returns the most subschemas that apply to one value.
     pub(super) fn parse(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<(Self, Applied), InvalidSchema> {
         let parse = |Import { name, text }| {
-            let (value, mut named) = (serde_json::from_str(text).map_err(Misfit::no_json)?, BTreeMap::new());
+            let (value, mut named) = (serde_json::from_str(text).map_err(Mismatch::no_json)?, BTreeMap::new());
             compile_cost::spend_on_text(&value, name.len(), budget)?;
             find_names(&value, &mut Vec::new(), &mut named)?;
             let pointer_bytes_max = named.values().map(String::len).max().unwrap_or(0);
-            Ok::<_, Misfit>(Document {
+            Ok::<_, Mismatch>(Document {
                 name: name.trim_start_matches("./").to_owned(),
                 value,
                 named,
@@ -200,9 +200,9 @@ impl<'a> Node<'a> {
     }
 }
 
-fn find_names(value: &Value, path: &mut Vec<String>, named: &mut BTreeMap<String, String>) -> Result<(), Misfit> {
+fn find_names(value: &Value, path: &mut Vec<String>, named: &mut BTreeMap<String, String>) -> Result<(), Mismatch> {
     if path.len() > DEPTH_MAX {
-        return Err(Misfit::too_deep());
+        return Err(Mismatch::too_deep());
     }
     let text = |keyword: &str| value.get(keyword).and_then(Value::as_str);
     let id = text("$id").or(text("id")).map(|id| id.trim_end_matches('#').to_owned()).filter(|id| !id.is_empty());

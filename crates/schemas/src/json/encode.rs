@@ -7,8 +7,8 @@ use super::size::copy_bytes;
 use super::types::Types;
 use super::value_schemas::ValueSchemas;
 use crate::budget::Budget;
-use crate::misfit::Misfit;
-use crate::numbers::{Whole, not_a_number};
+use crate::mismatch::Mismatch;
+use crate::numbers::{BigInteger, not_a_number};
 use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
 
 impl JsonSchema {
@@ -22,7 +22,7 @@ impl JsonSchema {
         rules: RowRules,
         budget: &Budget,
         json: &mut Vec<u8>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let start = json.len();
         match rules.is_csv || rules.drops_extra {
             true => ValueSchemas::of([self.documents.root()], budget).write(row, rules, json)?,
@@ -34,7 +34,7 @@ impl JsonSchema {
 }
 
 impl ValueSchemas<'_> {
-    fn write(&self, cell: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    fn write(&self, cell: &Cell<'_>, rules: RowRules, json: &mut Vec<u8>) -> Result<(), Mismatch> {
         match cell {
             Cell::Object(members) => self.write_object(members, rules, json)?,
             Cell::List(cells) => {
@@ -59,7 +59,7 @@ impl ValueSchemas<'_> {
         Ok(())
     }
 
-    fn write_object(&self, members: &[Member<'_>], rules: RowRules, json: &mut Vec<u8>) -> Result<(), Misfit> {
+    fn write_object(&self, members: &[Member<'_>], rules: RowRules, json: &mut Vec<u8>) -> Result<(), Mismatch> {
         let is_closed = self.keyword("additionalProperties").is_some_and(|it| *it == false)
             && self.keyword("patternProperties").is_none();
         json.push(b'{');
@@ -89,10 +89,10 @@ impl ValueSchemas<'_> {
 }
 
 /// A number as JSON allows it, so `007` is `7`.
-fn number(text: &str) -> Result<String, Misfit> {
+fn number(text: &str) -> Result<String, Mismatch> {
     if serde_json::from_str::<serde_json::Number>(text).is_ok() {
         return Ok(text.to_owned());
     }
     let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-    Whole::scaled(text, scale).map(|whole| whole.text(scale)).map_err(|_| not_a_number())
+    BigInteger::scaled(text, scale).map(|whole| whole.text(scale)).map_err(|_| not_a_number())
 }

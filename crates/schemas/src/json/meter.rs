@@ -16,19 +16,19 @@ use super::size::reading_steps;
 use super::unique::are_unique;
 use crate::budget::Exhausted;
 use crate::limits::VALUE_STEPS_MAX;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// `jsonschema` asks for the identity of a value when it remembers a verdict, which takes memory.
 const IDENTITY_STEPS: usize = 12;
 
 thread_local! {
     static SPENT: Cell<usize> = const { Cell::new(0) };
-    static PRICES: Cell<Prices> = Cell::default();
+    static PRICES: Cell<StepCosts> = Cell::default();
 }
 
 /// The steps for work that follows a read, and that the meter cannot see.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Prices {
+pub(super) struct StepCosts {
     /// For the chain of subschemas that leads to a read.
     pub(super) read: usize,
     /// For the subschemas of an item or member that never read it.
@@ -50,13 +50,13 @@ pub(super) struct Metered;
 pub(super) struct Counted<T>(pub(super) T);
 
 /// Runs a check with a new count.
-pub(super) fn run<T>(check: impl FnOnce() -> T) -> Result<T, Misfit> {
+pub(super) fn run<T>(check: impl FnOnce() -> T) -> Result<T, Mismatch> {
     SPENT.set(0);
     catch_unwind(AssertUnwindSafe(check)).map_err(|cause| *cause.downcast().unwrap_or_else(|it| resume_unwind(it)))
 }
 
-pub(super) fn set_prices(prices: Prices) {
-    PRICES.set(prices);
+pub(super) fn set_step_costs(step_costs: StepCosts) {
+    PRICES.set(step_costs);
 }
 
 pub(super) fn spent() -> usize {
@@ -76,7 +76,7 @@ pub(super) fn spend(steps: usize) {
 /// Makes [`run`] fail.
 #[cold]
 pub(super) fn stop(reason: impl Display) -> ! {
-    resume_unwind(Box::new(Misfit::new(reason)))
+    resume_unwind(Box::new(Mismatch::new(reason)))
 }
 
 impl Json for Metered {
@@ -179,8 +179,13 @@ impl<'a> Iterator for Counted<serde_json::map::Iter<'a>> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.0.next()?;
-        let prices = PRICES.get();
-        spend(2 + prices.child + prices.name + name.len() / 32 + name.len().saturating_mul(prices.name_width) / 4);
+        let step_costs = PRICES.get();
+        spend(
+            2 + step_costs.child
+                + step_costs.name
+                + name.len() / 32
+                + name.len().saturating_mul(step_costs.name_width) / 4,
+        );
         Some((name, Counted(value)))
     }
 }

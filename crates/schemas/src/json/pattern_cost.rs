@@ -4,7 +4,7 @@ use fancy_regex::{Assertion, Expr, LookAround};
 
 use crate::budget::Budget;
 use crate::limits::VALUE_STEPS_MAX;
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// The steps to compile any pattern, one of its bytes, and one state of its automaton.
 const PATTERN_STEPS: usize = 10_000;

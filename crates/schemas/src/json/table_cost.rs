@@ -17,7 +17,7 @@ const BRANCHES_MIN: usize = 3;
 
 /// What the branches of a choice say about one property.
 #[derive(Default)]
-struct Listed {
+struct PropertyUse {
     /// The branches that list its values, and the size of those lists.
     branch_count: usize,
     value_steps: usize,
@@ -58,7 +58,7 @@ fn spend_on_evaluated(schema: Node<'_>, budget: &Budget) -> Result<(), Exhausted
 
 /// The table has each listed value of one property, with all branches that list no values for this property.
 fn spend_on_choice(branches: Node<'_>, budget: &Budget) -> Result<(), Exhausted> {
-    let mut by_name = BTreeMap::<&str, Listed>::new();
+    let mut by_name = BTreeMap::<&str, PropertyUse>::new();
     let pay = |steps| budget.spend(steps);
     for branch in branches.each() {
         for part in branch.parts(pay)? {
@@ -77,7 +77,7 @@ fn spend_on_choice(branches: Node<'_>, budget: &Budget) -> Result<(), Exhausted>
         }
     }
     let count = branches.each().count();
-    let table_steps = |listed: &Listed| {
+    let table_steps = |listed: &PropertyUse| {
         let open = count.saturating_sub(listed.branch_count) * (8 + listed.negated_steps / 8);
         (listed.value_steps + listed.negated_steps).saturating_mul(NAME_STEPS + open)
     };

@@ -265,7 +265,7 @@ fn a_deep_value_of_a_schema_with_a_chain_at_each_level_fits_the_stack() {
 }
 
 #[test]
-fn a_deep_value_of_a_schema_that_doubles_at_each_level_is_judged() {
+fn a_deep_value_of_a_schema_that_doubles_at_each_level_is_validated() {
     bounded(|| {
         for word in ["allOf", "anyOf"] {
             let branch = "{'type':'array','items':{'$ref':'#'}}";

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::compile_cost::repeats_work;
+use super::cost_estimate::CostEstimate;
 use super::documents::Node;
 use super::size::{children, reading_steps};
-use super::survey::Survey;
 use crate::budget::Budget;
 
 /// The most weight for one item. A unit takes about 4 ns, and 64 KiB have up to 32,000 items.
@@ -19,7 +19,7 @@ const ITEM_WEIGHT_MAX: usize = 64;
 const SEARCH_WEIGHT_MAX: usize = 200_000;
 
 /// The search counts its own work in `budget`.
-pub(super) fn is_quick(root: Node<'_>, survey: &Survey, budget: &Budget) -> bool {
+pub(super) fn is_quick(root: Node<'_>, estimate: &CostEstimate, budget: &Budget) -> bool {
     let mut open = vec![vec![root]];
     let mut seen = BTreeSet::new();
     let mut total = 0;
@@ -27,7 +27,7 @@ pub(super) fn is_quick(root: Node<'_>, survey: &Survey, budget: &Budget) -> bool
         let mut weight = 0;
         let mut next = 0;
         while let Some(node) = nodes.get(next).copied() {
-            weight += own_weight(node, survey);
+            weight += own_weight(node, estimate);
             nodes.extend(node.in_place());
             next += 1;
             budget.count(64 + node.lookup_steps());
@@ -62,13 +62,13 @@ pub(super) fn is_quick(root: Node<'_>, survey: &Survey, budget: &Budget) -> bool
     true
 }
 
-fn own_weight(node: Node<'_>, survey: &Survey) -> usize {
+fn own_weight(node: Node<'_>, estimate: &CostEstimate) -> usize {
     let keyword_weight = |(keyword, own): (&str, Node<'_>)| match keyword {
         // Strings are found by their hash.
         "enum" if children(own.value).all(|it| it.is_string() || it.is_null()) => own.each().count() / 256,
         "enum" | "const" => reading_steps(own.value) / 2,
-        "pattern" => own.value.as_str().map_or(0, |text| survey.width(text)),
-        "patternProperties" => own.members().map(|(text, _)| 1 + survey.width(text)).sum(),
+        "pattern" => own.value.as_str().map_or(0, |text| estimate.width(text)),
+        "patternProperties" => own.members().map(|(text, _)| 1 + estimate.width(text)).sum(),
         "dependentRequired" => reading_steps(own.value) / 2,
         "multipleOf" => 32,
         "uniqueItems" | "contentEncoding" | "contentMediaType" => 8,

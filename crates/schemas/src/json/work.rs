@@ -6,7 +6,7 @@ use super::documents::Node;
 use super::size::{children, copy_bytes, text_bytes};
 use crate::input::Items;
 use crate::limits::{DEPTH_MAX, ITEMS_MAX};
-use crate::misfit::{InvalidSchema, Misfit};
+use crate::mismatch::{InvalidSchema, Mismatch};
 
 /// The most subschemas that a check may be within at once. Each takes some of the stack.
 const OPEN_SCHEMAS_MAX: usize = 1000;
@@ -25,7 +25,7 @@ pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
 
 /// Refuses a text with too many items before they take memory. An item follows a comma or an opening bracket.
 #[inline]
-pub(super) fn check_long_text(text: &[u8]) -> Result<(), Misfit> {
+pub(super) fn check_long_text(text: &[u8]) -> Result<(), Mismatch> {
     if text.len() <= 2 * ITEMS_MAX as usize {
         return Ok(());
     }
@@ -80,11 +80,11 @@ fn member_count(value: &Value) -> usize {
     }
 }
 
-pub(super) fn check_size(value: &Value, depth: usize, depth_max: usize, items: &mut Items) -> Result<(), Misfit> {
+pub(super) fn check_size(value: &Value, depth: usize, depth_max: usize, items: &mut Items) -> Result<(), Mismatch> {
     items.count(depth)?;
     let mut check = |inner| check_size(inner, depth + 1, depth_max, items);
     match value {
-        _ if depth > depth_max => Err(Misfit::new(format_args!("this schema takes values up to {depth_max} deep"))),
+        _ if depth > depth_max => Err(Mismatch::new(format_args!("this schema takes values up to {depth_max} deep"))),
         Value::Array(all) => all.iter().try_for_each(&mut check),
         Value::Object(members) => members.values().try_for_each(&mut check),
         _ => Ok(()),

@@ -9,12 +9,12 @@ use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 use super::Protobuf;
 use crate::input::{Input, Items};
 use crate::language::RecordType;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The wire types.
 const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
-pub(super) const COUNTED: u64 = 2;
+pub(super) const LENGTH_DELIMITED: u64 = 2;
 pub(super) const GROUP_START: u64 = 3;
 pub(super) const GROUP_END: u64 = 4;
 const FIXED_32: u64 = 5;
@@ -52,7 +52,7 @@ enum Content {
 
 /// The message that is being read.
 #[derive(Clone, Copy)]
-struct Within {
+struct OpenMessage {
     record: RecordType,
     /// The number of its field, if it is a group.
     group: Option<u64>,
@@ -97,22 +97,22 @@ impl Layout {
     }
 
     #[inline]
-    fn position_of(&self, number: u64) -> Result<usize, Misfit> {
+    fn position_of(&self, number: u64) -> Result<usize, Mismatch> {
         let usual = usize::try_from(number).unwrap_or(0).wrapping_sub(1);
         if self.fields.get(usual).is_some_and(|field| field.number == number) {
             return Ok(usual);
         }
         let found = self.fields.binary_search_by_key(&number, |field| field.number);
-        found.map_err(|_| Misfit::new(format_args!("`{}` has no field number {number}", self.descriptor.name())))
+        found.map_err(|_| Mismatch::new(format_args!("`{}` has no field number {number}", self.descriptor.name())))
     }
 }
 
 impl Protobuf {
-    pub(crate) fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Misfit> {
-        self.pass(&mut Input(value), Within { record, group: None, depth: 0 }, &mut Items::default())
+    pub(crate) fn check(&self, record: RecordType, value: &[u8]) -> Result<(), Mismatch> {
+        self.pass(&mut Input(value), OpenMessage { record, group: None, depth: 0 }, &mut Items::default())
     }
 
-    fn pass(&self, input: &mut Input<'_>, within: Within, items: &mut Items) -> Result<(), Misfit> {
+    fn pass(&self, input: &mut Input<'_>, within: OpenMessage, items: &mut Items) -> Result<(), Mismatch> {
         let layout = &self.layouts[within.record.0];
         let mut is_seen = if layout.required.is_empty() { Vec::new() } else { vec![false; layout.required.len()] };
         while !input.0.is_empty() || within.group.is_some() {
@@ -129,7 +129,7 @@ impl Protobuf {
             }
         }
         match is_seen.iter().position(|is_seen| !is_seen).map(|rank| &layout.fields[layout.required[rank]]) {
-            Some(field) => Err(Misfit::new("it is required, and missing").within(&field.name)),
+            Some(field) => Err(Mismatch::new("it is required, and missing").within(&field.name)),
             None => Ok(()),
         }
     }
@@ -142,37 +142,37 @@ impl Protobuf {
         input: &mut Input<'_>,
         depth: usize,
         items: &mut Items,
-    ) -> Result<(), Misfit> {
-        let inner = |record, group| Within { record, group, depth: depth + 1 };
+    ) -> Result<(), Mismatch> {
+        let inner = |record, group| OpenMessage { record, group, depth: depth + 1 };
         match (field.content, wire_type) {
-            (Content::Number(own), _) if own == wire_type => pass_number(own, input),
-            (Content::Number(own), COUNTED) if field.label == Label::Repeated => {
+            (Content::Number(own), _) if own == wire_type => skip_number(own, input),
+            (Content::Number(own), LENGTH_DELIMITED) if field.label == Label::Repeated => {
                 let mut packed = counted(input)?;
                 while !packed.0.is_empty() {
                     items.count(depth)?;
-                    pass_number(own, &mut packed)?;
+                    skip_number(own, &mut packed)?;
                 }
                 Ok(())
             }
-            (Content::Text, COUNTED) => input.varint().and_then(|count| input.pass_text(count)),
-            (Content::Bytes, COUNTED) => counted(input).map(drop),
-            (Content::Message(record), COUNTED) => self.pass(&mut counted(input)?, inner(record, None), items),
+            (Content::Text, LENGTH_DELIMITED) => input.varint().and_then(|count| input.skip_text(count)),
+            (Content::Bytes, LENGTH_DELIMITED) => counted(input).map(drop),
+            (Content::Message(record), LENGTH_DELIMITED) => self.pass(&mut counted(input)?, inner(record, None), items),
             (Content::Group(record), GROUP_START) => self.pass(input, inner(record, Some(field.number)), items),
-            (Content::Number(own), _) => Err(Misfit::expected(wire_name(own), wire_name(wire_type))),
-            (Content::Text, _) => Err(Misfit::expected("a string", wire_name(wire_type))),
-            (Content::Bytes, _) => Err(Misfit::expected("bytes", wire_name(wire_type))),
-            (Content::Message(_) | Content::Group(_), _) => Err(Misfit::expected("a message", wire_name(wire_type))),
+            (Content::Number(own), _) => Err(Mismatch::expected(wire_name(own), wire_name(wire_type))),
+            (Content::Text, _) => Err(Mismatch::expected("a string", wire_name(wire_type))),
+            (Content::Bytes, _) => Err(Mismatch::expected("bytes", wire_name(wire_type))),
+            (Content::Message(_) | Content::Group(_), _) => Err(Mismatch::expected("a message", wire_name(wire_type))),
         }
     }
 }
 
 #[inline]
-pub(super) fn counted<'a>(input: &mut Input<'a>) -> Result<Input<'a>, Misfit> {
+pub(super) fn counted<'a>(input: &mut Input<'a>) -> Result<Input<'a>, Mismatch> {
     input.varint().and_then(|count| input.take(count)).map(Input)
 }
 
 #[inline]
-pub(super) fn pass_number(wire_type: u64, input: &mut Input<'_>) -> Result<(), Misfit> {
+pub(super) fn skip_number(wire_type: u64, input: &mut Input<'_>) -> Result<(), Mismatch> {
     match wire_type {
         FIXED_32 => input.take(4).map(drop),
         FIXED_64 => input.take(8).map(drop),
@@ -185,7 +185,7 @@ fn wire_name(wire_type: u64) -> &'static str {
         VARINT => "an integer",
         FIXED_64 => "a number of 8 bytes",
         FIXED_32 => "a number of 4 bytes",
-        COUNTED => "a string, bytes or a message",
+        LENGTH_DELIMITED => "a string, bytes or a message",
         GROUP_START | GROUP_END => "a group",
         _ => "an unknown wire type",
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::Protobuf;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The same message in both files.
 struct Pair {
@@ -20,15 +20,15 @@ struct Oneofs<'a> {
 }
 
 impl Protobuf {
-    pub(crate) fn reads(&self, writer: &Self) -> Result<(), Misfit> {
+    pub(crate) fn reads(&self, writer: &Self) -> Result<(), Mismatch> {
         let (own, other) = (self.file.package_name(), writer.file.package_name());
         if own != other {
-            return Err(Misfit::new(format_args!("the package is `{own}`, not `{other}`")));
+            return Err(Mismatch::new(format_args!("the package is `{own}`, not `{other}`")));
         }
         let mut open = Vec::new();
         let messages = writer.layouts.iter().map(|layout| &layout.descriptor);
         for message in messages.filter(|it| it.parent_file() == writer.file && !it.is_map_entry()) {
-            let missing = || Misfit::new(format_args!("the message `{}` is missing", message.full_name()));
+            let missing = || Mismatch::new(format_args!("the message `{}` is missing", message.full_name()));
             let reader = self.file.parent_pool().get_message_by_name(message.full_name()).ok_or_else(missing)?;
             open.push(Pair { reader, writer: message.clone() });
         }
@@ -44,12 +44,12 @@ impl Protobuf {
 
 impl Pair {
     /// Adds the messages of its fields to `open`.
-    fn compare(&self, open: &mut Vec<Self>) -> Result<(), Misfit> {
+    fn compare(&self, open: &mut Vec<Self>) -> Result<(), Mismatch> {
         let is_required = |it: &FieldDescriptor| it.cardinality() == Cardinality::Required;
         for (own, other) in [(&self.reader, &self.writer), (&self.writer, &self.reader)] {
             let is_new = |it: &FieldDescriptor| !other.get_field(it.number()).is_some_and(|it| is_required(&it));
             if let Some(field) = own.fields().filter(is_required).find(is_new) {
-                return Err(Misfit::new("only one of the versions requires it").within(field.name()));
+                return Err(Mismatch::new("only one of the versions requires it").within(field.name()));
             }
         }
         let names = Oneofs { reader: oneof_names(&self.reader), writer: oneof_names(&self.writer) };
@@ -71,20 +71,20 @@ impl Oneofs<'_> {
         read: Option<&FieldDescriptor>,
         written: &FieldDescriptor,
         sources: &mut BTreeMap<String, String>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let name_of = |it: &FieldDescriptor| Some(it.containing_oneof().filter(is_written_out)?.name().to_owned());
         match (read.and_then(name_of), name_of(written)) {
             (now, before) if now == before => Ok(()),
             (_, Some(before)) if self.reader.contains(before.as_str()) => {
-                Err(Misfit::new(format_args!("it is no longer in the oneof `{before}`")))
+                Err(Mismatch::new(format_args!("it is no longer in the oneof `{before}`")))
             }
             (Some(now), _) if self.writer.contains(now.as_str()) => {
-                Err(Misfit::new(format_args!("it has moved into the existing oneof `{now}`")))
+                Err(Mismatch::new(format_args!("it has moved into the existing oneof `{now}`")))
             }
             (Some(now), before) => {
                 let source = before.unwrap_or_else(|| written.name().to_owned());
                 let is_only = *sources.entry(now.clone()).or_insert_with(|| source.clone()) == source;
-                let several = || Misfit::new(format_args!("several fields have moved into the oneof `{now}`"));
+                let several = || Mismatch::new(format_args!("several fields have moved into the oneof `{now}`"));
                 is_only.then_some(()).ok_or_else(several)
             }
             (None, _) => Ok(()),
@@ -101,7 +101,7 @@ pub(super) fn is_written_out(oneof: &OneofDescriptor) -> bool {
     !oneof.fields().next().is_some_and(|field| field.field_descriptor_proto().proto3_optional())
 }
 
-fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut Vec<Pair>) -> Result<(), Misfit> {
+fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut Vec<Pair>) -> Result<(), Mismatch> {
     let is_repeated = |it: &FieldDescriptor| it.cardinality() == Cardinality::Repeated;
     match (read.kind(), written.kind()) {
         (Kind::Message(reader), Kind::Message(writer))
@@ -114,9 +114,9 @@ fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut V
         (Kind::String | Kind::Bytes, Kind::String | Kind::Bytes) => Ok(()),
         (own, other) if number_group(&own).is_none() || number_group(&own) != number_group(&other) => {
             let [own, other] = [own, other].map(|kind| super::print::type_name(&kind));
-            Err(Misfit::new(format_args!("`{own}` cannot read `{other}`")))
+            Err(Mismatch::new(format_args!("`{own}` cannot read `{other}`")))
         }
-        _ if is_repeated(read) != is_repeated(written) => Err(Misfit::new("only one of the versions repeats it")),
+        _ if is_repeated(read) != is_repeated(written) => Err(Mismatch::new("only one of the versions repeats it")),
         _ => Ok(()),
     }
 }

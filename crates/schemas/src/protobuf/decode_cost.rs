@@ -2,11 +2,11 @@
 
 use prost_reflect::{Kind, MessageDescriptor};
 
-use super::check::{COUNTED, GROUP_END, GROUP_START, counted, pass_number};
+use super::check::{GROUP_END, GROUP_START, LENGTH_DELIMITED, counted, skip_number};
 use crate::budget::Budget;
 use crate::input::Input;
 use crate::limits::DEPTH_MAX;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 
 /// The memory of one value, and of the map that a message has for its fields.
 const VALUE_STEPS: usize = 64;
@@ -18,9 +18,9 @@ pub(super) fn spend(
     input: &mut Input<'_>,
     depth: usize,
     budget: &Budget,
-) -> Result<(), Misfit> {
+) -> Result<(), Mismatch> {
     if depth > DEPTH_MAX + 2 {
-        return Err(Misfit::too_deep());
+        return Err(Mismatch::too_deep());
     }
     // The JSON mapping asks for each field, also if it is not set.
     budget.spend(message.map_or(0, |it| 3 * (it.fields().len() + it.extensions().len())))?;
@@ -44,12 +44,14 @@ pub(super) fn spend(
         match (tag & 7, &kind) {
             (GROUP_END, _) => break,
             (GROUP_START, _) => spend(kind.as_ref().and_then(Kind::as_message), input, depth + 1, budget)?,
-            (COUNTED, Some(Kind::Message(inner))) => spend(Some(inner), &mut counted(input)?, depth + 1, budget)?,
-            (COUNTED, Some(Kind::String)) => type_url = counted(input)?.0,
-            (COUNTED, Some(Kind::Bytes)) => content = counted(input)?,
-            (COUNTED, Some(kind)) => budget.spend(packed_count(kind, counted(input)?.0) * VALUE_STEPS)?,
-            (COUNTED, None) => budget.spend(counted(input)?.0.len())?,
-            (wire_type, _) => pass_number(wire_type, input)?,
+            (LENGTH_DELIMITED, Some(Kind::Message(inner))) => {
+                spend(Some(inner), &mut counted(input)?, depth + 1, budget)?
+            }
+            (LENGTH_DELIMITED, Some(Kind::String)) => type_url = counted(input)?.0,
+            (LENGTH_DELIMITED, Some(Kind::Bytes)) => content = counted(input)?,
+            (LENGTH_DELIMITED, Some(kind)) => budget.spend(packed_count(kind, counted(input)?.0) * VALUE_STEPS)?,
+            (LENGTH_DELIMITED, None) => budget.spend(counted(input)?.0.len())?,
+            (wire_type, _) => skip_number(wire_type, input)?,
         }
     }
     let Some(any) = any else { return Ok(()) };

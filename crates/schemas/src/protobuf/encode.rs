@@ -12,7 +12,7 @@ use super::Protobuf;
 use crate::budget::Budget;
 use crate::language::RecordType;
 use crate::limits::VALUE_STEPS_MAX;
-use crate::misfit::Misfit;
+use crate::mismatch::Mismatch;
 use crate::numbers::{float, integer};
 use crate::row::{Cell, Member, RowRules, given_twice};
 
@@ -26,7 +26,7 @@ impl Protobuf {
     }
 
     /// Refuses a row that may set too many fields of a wide `oneof`.
-    pub(crate) fn admit_row(&self, row: &str) -> Result<(), Misfit> {
+    pub(crate) fn admit_row(&self, row: &str) -> Result<(), Mismatch> {
         if self.is_costly_to_encode() {
             let members_max = memchr::memchr_iter(b':', row.as_bytes()).count();
             Budget::new(VALUE_STEPS_MAX).spend(members_max.saturating_mul(2 * self.widest_oneof))?;
@@ -40,21 +40,21 @@ impl Protobuf {
         row: &Cell<'_>,
         rules: RowRules,
         bytes: &mut Vec<u8>,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), Mismatch> {
         let start = bytes.len();
-        message(&self.layouts[record.0].descriptor, row, rules)?.encode(bytes).map_err(Misfit::new)?;
+        message(&self.layouts[record.0].descriptor, row, rules)?.encode(bytes).map_err(Mismatch::new)?;
         // This finds a missing `required` field.
         self.check(record, &bytes[start..])
     }
 
     /// Spells out the default of one field, which changes nothing.
-    pub(crate) fn write_a_default(&self, record: RecordType, bytes: &mut Vec<u8>) -> Result<(), Misfit> {
+    pub(crate) fn write_a_default(&self, record: RecordType, bytes: &mut Vec<u8>) -> Result<(), Mismatch> {
         let field = self.layouts[record.0]
             .descriptor
             .fields()
             .find(|it| !it.supports_presence() && !it.is_list() && !it.is_map());
         let field =
-            field.ok_or_else(|| Misfit::new("the row sets no field, and an empty value would delete its key"))?;
+            field.ok_or_else(|| Mismatch::new("the row sets no field, and an empty value would delete its key"))?;
         let (wire_type, zero_count) = match field.kind() {
             Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => (WireType::SixtyFourBit, 8),
             Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => (WireType::ThirtyTwoBit, 4),
@@ -67,7 +67,7 @@ impl Protobuf {
     }
 }
 
-fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Misfit> {
+fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Mismatch> {
     if descriptor.package_name() == GOOGLE {
         return googles(descriptor, cell, rules);
     }
@@ -83,14 +83,14 @@ fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> 
         }
         let Some(value) = field_value(&field, cell, rules).map_err(|it| it.within(name))? else { continue };
         if let Some(oneof) = field.containing_oneof().filter(|it| it.fields().any(|it| message.has_field(&it))) {
-            return Err(Misfit::new(format_args!("another field of `{}` is given, too", oneof.name())).within(name));
+            return Err(Mismatch::new(format_args!("another field of `{}` is given, too", oneof.name())).within(name));
         }
         message.try_set_field(&field, value).map_err(|_| cell.is_not("another type").within(name))?;
     }
     Ok(message)
 }
 
-fn googles(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Misfit> {
+fn googles(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Mismatch> {
     if descriptor.parent_file().name() == "google/protobuf/wrappers.proto" {
         let field = descriptor.get_field(1).ok_or_else(|| cell.is_not(descriptor.name()))?;
         let mut wrapper = DynamicMessage::new(descriptor.clone());
@@ -104,7 +104,7 @@ fn googles(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> 
 }
 
 /// `None` = the field is not set.
-fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<Option<Value>, Misfit> {
+fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<Option<Value>, Mismatch> {
     let kind = field.kind();
     let takes_null = match &kind {
         Kind::Message(it) => it.full_name() == "google.protobuf.Value",
@@ -132,13 +132,13 @@ fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Res
     }))
 }
 
-fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Result<HashMap<MapKey, Value>, Misfit> {
+fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Result<HashMap<MapKey, Value>, Mismatch> {
     let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
     let mut map = HashMap::new();
     for Member { name, cell } in members {
         // A key is always text, like a field of CSV.
         let key = single(&key_kind, &Cell::Text(name.clone()), RowRules { is_csv: true, ..rules });
-        let key = key.and_then(|it| it.into_map_key().ok_or_else(|| Misfit::new("it is no key")));
+        let key = key.and_then(|it| it.into_map_key().ok_or_else(|| Mismatch::new("it is no key")));
         let value = single(&value_kind, cell, rules).map_err(|it| it.within(name))?;
         if map.insert(key.map_err(|it| it.within(name))?, value).is_some() {
             return Err(given_twice(name));
@@ -147,7 +147,7 @@ fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Re
     Ok(map)
 }
 
-fn single(kind: &Kind, cell: &Cell<'_>, rules: RowRules) -> Result<Value, Misfit> {
+fn single(kind: &Kind, cell: &Cell<'_>, rules: RowRules) -> Result<Value, Mismatch> {
     let digits = || rules.digits(cell, true);
     Ok(match kind {
         Kind::Double => Value::F64(float(&digits()?)?),
@@ -164,7 +164,7 @@ fn single(kind: &Kind, cell: &Cell<'_>, rules: RowRules) -> Result<Value, Misfit
         Kind::Enum(symbols) => {
             let named = cell.text().ok().and_then(|name| symbols.get_value_by_name(name)).map(|it| it.number());
             let number = named.or_else(|| integer(&digits().ok()?).ok());
-            Value::EnumNumber(number.ok_or_else(|| Misfit::new("the enum has no such value"))?)
+            Value::EnumNumber(number.ok_or_else(|| Mismatch::new("the enum has no such value"))?)
         }
     })
 }

@@ -15,7 +15,7 @@ use super::compile_cost::{CompileCost, parser_steps};
 use super::guard;
 use crate::budget::{Budget, Exhausted};
 use crate::bundle::Import;
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// The name that Confluent's registry gives to a file.
 const OWN_NAME: &str = "default";

@@ -5,7 +5,7 @@ use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
 
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// As deep as the parser lets messages be.
 const OPTION_DEPTH_MAX: usize = 32;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Code, Decision, Entry, Fact, Outcome, Registry, RegistryError, Version};
+use super::{Code, Decision, Entry, Outcome, RecordContent, Registry, RegistryError, Version};
 
 /// The most versions that one decision deletes.
 const VERSIONS_AT_ONCE_MAX: usize = 1000;
@@ -41,24 +41,24 @@ impl Registry {
         // The newest ones go first, because they may refer to older ones.
         let now = meant.split_off(meant.len().saturating_sub(VERSIONS_AT_ONCE_MAX));
         let softly = |entry: &Entry| (!is_permanent).then_some(Version { id: entry.schema.id, is_deleted: true });
-        let mut facts = Vec::from_iter(now.iter().map(|entry| Fact::Version(entry.at.clone(), softly(entry))));
+        let mut facts = Vec::from_iter(now.iter().map(|entry| RecordContent::Version(entry.at.clone(), softly(entry))));
         if is_permanent {
             facts.extend(self.left_without_use(&now));
         }
         if is_permanent && version.is_none() && meant.is_empty() {
             let own = Some(subject.to_owned());
-            facts.extend(self.configs.contains_key(&own).then(|| Fact::Config(own.clone(), None)));
-            facts.extend(self.modes.contains_key(&own).then(|| Fact::Mode(own.clone(), None)));
+            facts.extend(self.configs.contains_key(&own).then(|| RecordContent::Config(own.clone(), None)));
+            facts.extend(self.modes.contains_key(&own).then(|| RecordContent::Mode(own.clone(), None)));
         }
         let outcome = Outcome::Deleted(now.iter().map(|entry| entry.at.version).collect());
         Ok(Decision { has_more: !meant.is_empty(), ..Decision::of(facts, outcome) })
     }
 
     /// Retires the ids that only these versions have.
-    fn left_without_use(&self, removed: &[Entry]) -> Vec<Fact> {
+    fn left_without_use(&self, removed: &[Entry]) -> Vec<RecordContent> {
         let places = BTreeSet::from_iter(removed.iter().map(|entry| &entry.at));
         let ids = BTreeSet::from_iter(removed.iter().map(|entry| (entry.schema.id, entry.schema.same)));
         let unused = ids.into_iter().filter(|(id, _)| self.uses_of(*id).all(|entry| places.contains(&entry.at)));
-        unused.map(|(id, same)| Fact::Retired { id, same }).collect()
+        unused.map(|(id, same)| RecordContent::Retired { id, same }).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use liftbridge_types::{SchemaName, SubjectVersion};
 use thiserror::Error;
 
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// Confluent's codes. The first three digits are the status in HTTP, except for the last two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ pub struct Record {
 
 /// What one record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Fact {
+pub(super) enum RecordContent {
     Schema(Arc<Stored>),
     Retired { id: i32, same: Hash },
     Version(SubjectVersion, Option<Version>),
@@ -40,7 +40,7 @@ pub(super) enum Fact {
     LastId(i32),
 }
 
-impl Fact {
+impl RecordContent {
     pub(super) fn encode(&self) -> Record {
         let key = |kind: &str, subject: &Option<String>| {
             subject.as_ref().map_or(kind.to_owned(), |it| format!("{kind}/{it}"))
@@ -92,12 +92,12 @@ impl Fact {
     }
 }
 
-fn schema(id: i32, json: Value) -> Option<Fact> {
+fn schema(id: i32, json: Value) -> Option<RecordContent> {
     let hash = |json: &Value| parse_guid(json.as_str()?);
     let same = hash(&json["same"])?;
-    let Some(schema) = json.get("schema") else { return Some(Fact::Retired { id, same }) };
+    let Some(schema) = json.get("schema") else { return Some(RecordContent::Retired { id, same }) };
     let (guid, definition) = (hash(&schema["guid"])?, typed::<SchemaJson>(schema)?.take_definition().ok()?);
-    Some(Fact::Schema(Arc::new(Stored { id, guid, definition, same, normal: hash(&json["normal"])? })))
+    Some(RecordContent::Schema(Arc::new(Stored { id, guid, definition, same, normal: hash(&json["normal"])? })))
 }
 
 fn typed<T: DeserializeOwned>(json: &Value) -> Option<T> {

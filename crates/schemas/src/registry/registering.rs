@@ -6,7 +6,9 @@ use liftbridge_types::{SchemaDefinition, SubjectVersion};
 use md5::{Digest, Md5};
 use ring::digest::{SHA256, digest};
 
-use super::{Code, Decision, Entry, Fact, Hash, Mode, Outcome, Registry, RegistryError, Stored, Version, ids_in};
+use super::{
+    Code, Decision, Entry, Hash, Mode, Outcome, RecordContent, Registry, RegistryError, Stored, Version, ids_in,
+};
 use crate::budget::Budget;
 use crate::bundle::{Bundle, check_size};
 use crate::confluent::SchemaJson;
@@ -129,14 +131,14 @@ impl Registry {
                 return Err(too_many_versions(format_args!("{COMPARED_BYTES_MAX} bytes")));
             }
             if level.backward
-                && let Err(misfit) = new.compare(&old, is_lenient, &total)?
+                && let Err(mismatch) = new.compare(&old, is_lenient, &total)?
             {
-                conflicts.push(format!("{subject} version {own} cannot read version {}: {misfit}", at.version));
+                conflicts.push(format!("{subject} version {own} cannot read version {}: {mismatch}", at.version));
             }
             if level.forward
-                && let Err(misfit) = old.compare(new, is_lenient, &total)?
+                && let Err(mismatch) = old.compare(new, is_lenient, &total)?
             {
-                conflicts.push(format!("{at} cannot read version {own}: {misfit}"));
+                conflicts.push(format!("{at} cannot read version {own}: {mismatch}"));
             }
             if conflicts.len() >= CONFLICTS_MAX {
                 break;
@@ -180,8 +182,8 @@ impl Registry {
         let (known, guid) = (self.schemas.get(&id), asked.imported.and_then(|it| it.guid));
         let new = || Arc::new(Stored { id, guid: guid.unwrap_or(candidate.stored.guid), ..candidate.stored });
         let schema = known.cloned().unwrap_or_else(new);
-        let added = known.is_none().then(|| Fact::Schema(Arc::clone(&schema)));
-        let version = Fact::Version(at.clone(), Some(Version { id, is_deleted: false }));
+        let added = known.is_none().then(|| RecordContent::Schema(Arc::clone(&schema)));
+        let version = RecordContent::Version(at.clone(), Some(Version { id, is_deleted: false }));
         Ok(Decision::of(
             added.into_iter().chain([version]),
             Outcome::Registered(Entry { at, is_deleted: false, schema }),

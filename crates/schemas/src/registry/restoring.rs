@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Code, Decision, Fact, Outcome, Registry, RegistryError, Version};
+use super::{Code, Decision, Outcome, RecordContent, Registry, RegistryError, Version};
 
 /// So many ids are skipped. The old cluster may have given them out after its last upload.
 const SKIPPED_IDS: i32 = 1000;
@@ -21,7 +21,7 @@ impl Registry {
     }
 
     pub(super) fn skip_ids(&self) -> Decision {
-        Decision::of([Fact::LastId(self.last_id.saturating_add(SKIPPED_IDS))], Outcome::Done)
+        Decision::of([RecordContent::LastId(self.last_id.saturating_add(SKIPPED_IDS))], Outcome::Done)
     }
 
     pub(super) fn restore(&self, old: &Self) -> Result<Decision, RegistryError> {
@@ -36,19 +36,21 @@ impl Registry {
         // A registry that has never had a schema gets the old settings, too.
         let configs = old.configs.iter().filter(|(subject, _)| !self.configs.contains_key(subject));
         let modes = old.modes.iter().filter(|(subject, _)| !self.modes.contains_key(subject));
-        let settings = (configs.map(|(subject, it)| Fact::Config(subject.clone(), Some(*it))))
-            .chain(modes.map(|(subject, it)| Fact::Mode(subject.clone(), Some(*it))));
+        let settings = (configs.map(|(subject, it)| RecordContent::Config(subject.clone(), Some(*it))))
+            .chain(modes.map(|(subject, it)| RecordContent::Mode(subject.clone(), Some(*it))));
         let settings = Decision::of(settings.take(if self.last_id == 0 { RECORDS_TARGET } else { 0 }), Outcome::Done);
         if !settings.records.is_empty() {
             return Ok(Decision { has_more: true, ..settings });
         }
-        decision.records.push(Fact::LastId(old.last_id.saturating_add(SKIPPED_IDS).max(self.last_id)).encode());
+        decision
+            .records
+            .push(RecordContent::LastId(old.last_id.saturating_add(SKIPPED_IDS).max(self.last_id)).encode());
         while let Some(stored) = missing.next_if(|_| bytes < BYTES_TARGET && decision.records.len() < RECORDS_TARGET) {
             bytes += stored.definition.text.len();
-            decision.records.push(Fact::Schema(Arc::clone(stored)).encode());
+            decision.records.push(RecordContent::Schema(Arc::clone(stored)).encode());
             for entry in old.uses_of(stored.id) {
                 let version = Version { id: stored.id, is_deleted: entry.is_deleted };
-                decision.records.push(Fact::Version(entry.at, Some(version)).encode());
+                decision.records.push(RecordContent::Version(entry.at, Some(version)).encode());
             }
         }
         Ok(Decision { has_more: missing.peek().is_some(), ..decision })

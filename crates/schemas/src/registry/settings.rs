@@ -1,6 +1,6 @@
 //! The level of compatibility and the mode of each subject, and their defaults.
 
-use super::{Code, Decision, Fact, Outcome, Registry, RegistryError};
+use super::{Code, Decision, Outcome, RecordContent, Registry, RegistryError};
 
 /// Which versions must read each other's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl Registry {
             return Ok(Decision::default());
         }
         self.check_writable(subject.as_deref())?;
-        Ok(Decision::of([Fact::Config(subject.clone(), after)], Outcome::Done))
+        Ok(Decision::of([RecordContent::Config(subject.clone(), after)], Outcome::Done))
     }
 
     pub(super) fn set_mode(
@@ -149,6 +149,6 @@ impl Registry {
         if mode == Some(Mode::Import) && !is_forced && has_versions() {
             return Err(Code::NotPermitted.because("there are versions already, so IMPORT needs `force=true`"));
         }
-        Ok(Decision::of([Fact::Mode(subject.clone(), mode)], Outcome::Done))
+        Ok(Decision::of([RecordContent::Mode(subject.clone(), mode)], Outcome::Done))
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Schemas {
     /// `None` = the registry has no port of its own.
     pub(crate) listen: Option<HostPort>,
     pub(crate) bytes_max: u64,
-    pub(crate) accepts_unjudged: bool,
+    pub(crate) accepts_unchecked: bool,
     pub(crate) only_managers_register: bool,
 }
 
@@ -78,7 +78,7 @@ impl Schemas {
             registry,
             listen: listen.transpose().map_err(SchemasError::Listen)?,
             bytes_max: settings.number("schemas.memory.bytes"),
-            accepts_unjudged: settings.text("schemas.unreachable").as_deref() == Some("accept"),
+            accepts_unchecked: settings.text("schemas.unreachable").as_deref() == Some("accept"),
             only_managers_register: settings.text("schemas.register").as_deref() == Some("managers"),
         })
     }
@@ -161,7 +161,7 @@ mod tests {
     fn the_own_registry_is_the_default_and_may_get_a_port() {
         let schemas = read("listen: 0.0.0.0, register: managers").unwrap();
         assert_eq!((schemas.registry, schemas.listen), (Registry::Internal, Some(HostPort::new("0.0.0.0", 8081))));
-        assert!(schemas.only_managers_register && !schemas.accepts_unjudged);
+        assert!(schemas.only_managers_register && !schemas.accepts_unchecked);
         assert_eq!(schemas.bytes_max, SchemasConfig::default().bytes_max);
         assert_eq!(read("registry: off, listen: off").unwrap().registry, Registry::Off);
     }

@@ -17,8 +17,8 @@ pub(super) fn open(schemas: &Schemas) -> Result<SchemasConfig, StartError> {
         Registry::Off => RegistrySource::Off,
         Registry::Outside(config) => RegistrySource::Outside(Arc::new(Outside(RegistryClient::new(config)?))),
     };
-    let Schemas { bytes_max, accepts_unjudged, only_managers_register, .. } = *schemas;
-    Ok(SchemasConfig { source, bytes_max, accepts_unjudged, only_managers_register })
+    let Schemas { bytes_max, accepts_unchecked, only_managers_register, .. } = *schemas;
+    Ok(SchemasConfig { source, bytes_max, accepts_unchecked, only_managers_register })
 }
 
 #[derive(Debug)]

@@ -69,8 +69,8 @@ impl Input {
         let Some(schema) = schema else { return Self::from_iterator(lines, place) };
         // As with CSV, a file with a bad line stores nothing.
         if is_file {
-            let mut rehearsal = open(Box::new(open_file(&place)?.0))?;
-            rehearsal
+            let mut dry_run = open(Box::new(open_file(&place)?.0))?;
+            dry_run
                 .try_for_each(|entry| schema.encode_line(entry?).map(drop))
                 .map_err(|error| refusal(&place, error))?;
         }
@@ -89,8 +89,8 @@ impl Input {
         let (reading, encoder) = (csv.reading(is_file), || schema.map(SchemaEncoding::for_rows));
         // A file is read twice, so that a bad row stores nothing and the mended file can be published whole.
         if is_file {
-            let mut rehearsal = CsvFile::new(open_file(&place)?.0, options.clone(), reading, drop).encoding(encoder());
-            rehearsal.try_for_each(|entry| entry.map(drop)).map_err(|error| refusal(&place, error))?;
+            let mut dry_run = CsvFile::new(open_file(&place)?.0, options.clone(), reading, drop).encoding(encoder());
+            dry_run.try_for_each(|entry| entry.map(drop)).map_err(|error| refusal(&place, error))?;
         }
         let name = place.clone();
         let rows = CsvFile::new(bytes, options, reading, move |notice| tell(&name, notice));

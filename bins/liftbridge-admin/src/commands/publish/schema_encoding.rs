@@ -54,7 +54,7 @@ impl SchemaEncoding {
         };
         let encoder = KnownSchemas::new(client).give_to(|answers| Encoder::new(&rule, &choice, answers)).await;
         let encoder = match encoder {
-            Ok(encoder) => encoder.keeping_misfits(only_counts),
+            Ok(encoder) => encoder.keeping_mismatches(only_counts),
             Err(reason) if only_counts && !is_asked_for => {
                 failure::warn(&cannot(reason).to_string());
                 return Ok(None);
@@ -85,7 +85,7 @@ impl SchemaEncoding {
 
     fn encode_row(&self, JsonRow { value, headers, decimal_sign }: JsonRow<'_>) -> Result<(), RowFault> {
         let encoded = self.encoder.encode(value, headers, RowRules { decimal_sign, ..self.rules });
-        encoded.map_err(|misfit| RowFault { column: misfit.field(), reason: with_flags(misfit.reason()) })
+        encoded.map_err(|mismatch| RowFault { column: mismatch.field(), reason: with_flags(mismatch.reason()) })
     }
 }
 

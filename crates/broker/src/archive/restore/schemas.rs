@@ -89,7 +89,7 @@ async fn obstacle(broker: &Broker, old: &Registry) -> Result<Option<String>, Arc
     // Catching up would create `__schemas`, and a trial changes nothing. The change itself compares again.
     let own = match broker.agreed(SCHEMAS.name) {
         Some(_) => broker.schemas().registry(&request).await,
-        None => broker.schemas().registry_at_hand(&request),
+        None => broker.schemas().local_registry(&request),
     };
     match own {
         Ok(own) => Ok(own.damage().map(str::to_owned).or_else(|| differences(&own.differing_ids(old)))),

@@ -94,9 +94,9 @@ impl<'a> Publishes<'a> {
     /// Takes a message in. Call [`Publishes::hand_over`] when no more are at hand.
     pub(super) fn add(&mut self, json: &RawValue) {
         let schemas = self.source.caller.broker.schemas();
-        let intake = schemas.rehearsal(&self.source.stream, self.source.caller.gate.owner());
+        let checker = schemas.dry_run_checker(&self.source.stream, self.source.caller.gate.owner());
         let row = || JsonMessage::parse(json.get()).ok().filter(JsonMessage::has_json)?.into_message().ok();
-        let Some(encoding) = intake.and_then(|intake| Some(encode_message(intake, schemas.is_outside(), row()?)))
+        let Some(encoding) = checker.and_then(|checker| Some(encode_message(checker, schemas.is_outside(), row()?)))
         else {
             return self.add_with(json, Ok(None));
         };

@@ -1,28 +1,29 @@
-//! Judges, encodes and decodes messages with the answers of a registry.
+//! Validates, encodes and decodes messages with the answers of a registry.
 
 use liftbridge_types::{Header, SchemaCheck, SchemaSettings};
 
 use super::*;
 use crate::testing::{FITS, JSON, Table};
 use crate::{
-    Answer, Decoder, Encoder, EncoderChoice, Find, Found, Judge, Part, PartRule, Schema, Stop, VALUE_ID_HEADER,
+    Decoder, Encoder, EncoderChoice, LookupAnswer, Part, PartRule, ResolvedSchema, Schema, SchemaLookup,
+    VALUE_ID_HEADER, ValidateError, Validator,
 };
 
-impl Find for Logged {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
+impl SchemaLookup for Logged {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
         let found = self.view().registered(name).ok().map(|it| {
             let schema = Ok(Arc::new(Schema::compile(&self.view().bundle(&it.definition).unwrap()).unwrap()));
-            Arc::new(Found { id: it.id, versions: it.versions, deleted_in: Vec::new(), schema })
+            Arc::new(ResolvedSchema { id: it.id, versions: it.versions, deleted_in: Vec::new(), schema })
         });
-        Some(Answer { found, is_fresh: true })
+        Some(LookupAnswer { found, is_fresh: true })
     }
 }
 
 struct Stale(Logged);
 
-impl Find for Stale {
-    fn find(&self, name: &SchemaName) -> Option<Answer> {
-        self.0.find(name).map(|answer| Answer { is_fresh: false, ..answer })
+impl SchemaLookup for Stale {
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer> {
+        self.0.find(name).map(|answer| LookupAnswer { is_fresh: false, ..answer })
     }
 }
 
@@ -80,10 +81,10 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
         ("j", Plain, "%-value", b"{}", "j-value version 1, field `a`"),
     ];
     for (stream, check, subject, bytes, wanted) in cases {
-        let mut judge = Judge::new(rule(stream, check, subject));
-        // The second time, the judge remembers the schema.
+        let mut validator = Validator::new(rule(stream, check, subject));
+        // The second time, the validator remembers the schema.
         for _ in 0..2 {
-            let found = judge.judge(Part { bytes, header: None }, &registry);
+            let found = validator.validate(Part { bytes, header: None }, &registry);
             table.verdict(bytes, found.map(drop).map_err(|stop| format!("{stop:?}")), wanted);
         }
     }
@@ -91,16 +92,19 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
 
 #[test]
 fn the_header_wins_and_a_stale_answer_refuses_nothing() {
-    let (stale, mut judge) = (Stale(registry()), Judge::new(rule("a", SchemaCheck::Full, "%-value")));
+    let (stale, mut validator) = (Stale(registry()), Validator::new(rule("a", SchemaCheck::Full, "%-value")));
     let header = [&[1][..], &stale.0.state.schemas[&2].guid.to_be_bytes()].concat();
-    assert_eq!(judge.judge(Part { bytes: b"\x06", header: Some(&header) }, &stale), Ok(crate::Judged::Passed));
+    assert_eq!(
+        validator.validate(Part { bytes: b"\x06", header: Some(&header) }, &stale),
+        Ok(crate::Validation::Passed)
+    );
     assert!(matches!(
-        judge.judge(Part { bytes: b"\0\0\0\0\x02\x06", header: Some(&header) }, &stale),
-        Err(Stop::Misfit(_))
+        validator.validate(Part { bytes: b"\0\0\0\0\x02\x06", header: Some(&header) }, &stale),
+        Err(ValidateError::Mismatch(_))
     ));
     for id in [5, 9] {
-        let found = judge.judge(Part { bytes: &[0, 0, 0, 0, id], header: None }, &stale);
-        assert_eq!(found, Err(Stop::Needs(SchemaName::Id(id.into()))));
+        let found = validator.validate(Part { bytes: &[0, 0, 0, 0, id], header: None }, &stale);
+        assert_eq!(found, Err(ValidateError::NeedsLookup(SchemaName::Id(id.into()))));
     }
 }
 

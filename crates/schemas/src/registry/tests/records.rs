@@ -20,7 +20,7 @@ fn history() -> Logged {
     registry.delete("c", None, true).unwrap();
     registry.put("d", avro("int")).unwrap();
     registry.put("e", definition(Protobuf, "message M { optional M a = 2; optional bool b = 1; }")).unwrap();
-    registry.records.push(Fact::LastId(1004).encode());
+    registry.records.push(RecordContent::LastId(1004).encode());
     registry
 }
 
@@ -37,7 +37,7 @@ fn the_format_of_records_is_fixed() {
     let records = history().records;
     assert_eq!(String::from_iter(records.iter().map(line)), include_str!("records.txt"));
     for record in records {
-        assert_eq!(Fact::decode(record.key.as_bytes(), &record.value).unwrap().encode(), record);
+        assert_eq!(RecordContent::decode(record.key.as_bytes(), &record.value).unwrap().encode(), record);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use liftbridge_schemas::Found;
+use liftbridge_schemas::ResolvedSchema;
 use liftbridge_types::{Offset, SchemaName};
 use tokio::time::Instant;
 
@@ -14,8 +14,8 @@ const ANSWER_BYTES: usize = 512;
 const VERSION_BYTES: usize = 96;
 
 #[derive(Debug, Default)]
-pub(crate) struct Known {
-    answers: BTreeMap<SchemaName, Kept>,
+pub(crate) struct LookupCache {
+    answers: BTreeMap<SchemaName, CacheEntry>,
     bytes: usize,
     use_count: u64,
     /// The end of the own copy. Answers from before it are outdated.
@@ -23,8 +23,8 @@ pub(crate) struct Known {
 }
 
 #[derive(Debug)]
-pub(crate) struct Kept {
-    pub(crate) found: Option<Arc<Found>>,
+pub(crate) struct CacheEntry {
+    pub(crate) found: Option<Arc<ResolvedSchema>>,
     /// When the registry was asked.
     pub(crate) asked_at: Instant,
     /// When the last refresh has begun, which may have failed.
@@ -33,15 +33,15 @@ pub(crate) struct Kept {
     used_as: u64,
 }
 
-impl Kept {
+impl CacheEntry {
     fn bytes(&self) -> usize {
-        let schema = |found: &Found| found.schema.as_ref().map_or(0, |schema| schema.memory_bytes());
+        let schema = |found: &ResolvedSchema| found.schema.as_ref().map_or(0, |schema| schema.memory_bytes());
         ANSWER_BYTES + self.found.as_ref().map_or(0, |found| schema(found) + VERSION_BYTES * found.versions.len())
     }
 }
 
-impl Known {
-    pub(crate) fn get(&mut self, name: &SchemaName) -> Option<&mut Kept> {
+impl LookupCache {
+    pub(crate) fn get(&mut self, name: &SchemaName) -> Option<&mut CacheEntry> {
         let kept = self.answers.get_mut(name).filter(|kept| kept.end >= self.end)?;
         self.use_count += 1;
         kept.used_as = self.use_count;
@@ -49,9 +49,15 @@ impl Known {
     }
 
     /// `end` is that of the copy which has given the answer.
-    pub(crate) fn insert(&mut self, name: SchemaName, found: Option<Arc<Found>>, asked_at: Instant, end: Offset) {
+    pub(crate) fn insert(
+        &mut self,
+        name: SchemaName,
+        found: Option<Arc<ResolvedSchema>>,
+        asked_at: Instant,
+        end: Offset,
+    ) {
         self.use_count += 1;
-        let kept = Kept { found, asked_at, refreshed_at: asked_at, end, used_as: self.use_count };
+        let kept = CacheEntry { found, asked_at, refreshed_at: asked_at, end, used_as: self.use_count };
         self.bytes += kept.bytes();
         self.bytes -= self.answers.insert(name, kept).map_or(0, |before| before.bytes());
         if self.bytes > BYTES_MAX {

@@ -1,4 +1,4 @@
-//! How a judge, an encoder or a decoder gets its schemas. It never waits: it names what it lacks, and is called again.
+//! How a validator, encoder or decoder gets its schemas. It never waits: it names what it lacks, and is called again.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::schema::Schema;
 
 /// A schema of a registry.
 #[derive(Debug)]
-pub struct Found {
+pub struct ResolvedSchema {
     /// Its id.
     pub id: i32,
     /// Where it is registered, sorted.
@@ -22,45 +22,49 @@ pub struct Found {
 
 /// What a registry has said about a name.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct LookupAnswer {
     /// `None` = it has no such schema.
-    pub found: Option<Arc<Found>>,
+    pub found: Option<Arc<ResolvedSchema>>,
     /// Whether the answer is new enough for a refusal. An older one may lack what a client has just registered.
     pub is_fresh: bool,
 }
 
 /// The answers that are at hand.
-pub trait Find {
+pub trait SchemaLookup {
     /// `None` = the registry has to be asked.
-    fn find(&self, name: &SchemaName) -> Option<Answer>;
+    fn find(&self, name: &SchemaName) -> Option<LookupAnswer>;
 }
 
 /// Why there is no result for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum ValidateError {
     /// The message does not fit, for this reason.
-    Misfit(String),
+    Mismatch(String),
     /// It takes a fresh answer about this name.
-    Needs(SchemaName),
+    NeedsLookup(SchemaName),
 }
 
-impl Found {
+impl ResolvedSchema {
     /// A client may read it if it may read one of these. A schema without a subject counts as the whole registry.
     pub fn subjects(&self) -> impl Iterator<Item = &str> {
         let whole = (self.versions.is_empty() && self.deleted_in.is_empty()).then_some(SCHEMAS.name);
         self.versions.iter().map(|it| &it.subject).chain(&self.deleted_in).map(String::as_str).chain(whole)
     }
 
-    pub(crate) fn named(name: &SchemaName, answers: &dyn Find) -> Result<Arc<Self>, Stop> {
+    pub(crate) fn named(name: &SchemaName, answers: &dyn SchemaLookup) -> Result<Arc<Self>, ValidateError> {
         match answers.find(name) {
-            Some(Answer { found: Some(found), .. }) => Ok(found),
-            Some(Answer { is_fresh: true, .. }) => Err(Stop::Misfit(format!("the registry does not have {name}"))),
-            _ => Err(Stop::Needs(name.clone())),
+            Some(LookupAnswer { found: Some(found), .. }) => Ok(found),
+            Some(LookupAnswer { is_fresh: true, .. }) => {
+                Err(ValidateError::Mismatch(format!("the registry does not have {name}")))
+            }
+            _ => Err(ValidateError::NeedsLookup(name.clone())),
         }
     }
 
-    pub(crate) fn compiled(&self) -> Result<&Arc<Schema>, Stop> {
-        self.schema.as_ref().map_err(|error| Stop::Misfit(format!("schema {} cannot be used: {error}", self.id)))
+    pub(crate) fn compiled(&self) -> Result<&Arc<Schema>, ValidateError> {
+        self.schema
+            .as_ref()
+            .map_err(|error| ValidateError::Mismatch(format!("schema {} cannot be used: {error}", self.id)))
     }
 
     pub(crate) fn version_in(&self, subject: &str) -> Option<&SubjectVersion> {

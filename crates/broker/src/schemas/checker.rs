@@ -9,13 +9,15 @@ use std::time::Duration;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage};
-use liftbridge_schemas::{Encoder, EncoderChoice, Judge, Judged, KEY_ID_HEADER, Part, PartRule, Stop, VALUE_ID_HEADER};
+use liftbridge_schemas::{
+    Encoder, EncoderChoice, KEY_ID_HEADER, Part, PartRule, VALUE_ID_HEADER, ValidateError, Validation, Validator,
+};
 use liftbridge_types::Message;
 use tokio::time::Instant;
 
 use super::lookups::{Lookups, NAMES_MAX, TIMEOUT};
-use super::rights::{self, Usable};
-use super::walk::{Budget, Walk};
+use super::progress::{CheckProgress, PassBudget};
+use super::rights::{self, UsableSchemas};
 use crate::broker::{Broker, SchemaCalls};
 use crate::requests::StreamOutline;
 use crate::streams::{CheckResult, LocalStream, SchemaRules};
@@ -74,23 +76,23 @@ impl Checked<()> {
 
 /// Why a message cannot go on now.
 #[derive(Debug)]
-pub(crate) enum Unready {
+pub(crate) enum NotPassed {
     Refused(PublishError),
-    /// Its check has to wait: see [`Intake::check`].
-    Waits,
+    /// Its check has to wait: see [`SchemaChecker::check`].
+    MustWait,
 }
 
 /// Checks some messages in a row for one stream. It keeps the answers of the registry, so it should not live long.
 #[derive(Debug)]
-pub struct Intake {
+pub struct SchemaChecker {
     rules: Arc<SchemaRules>,
-    value: Option<Judge>,
-    key: Option<Judge>,
+    value: Option<Validator>,
+    key: Option<Validator>,
     lookups: Lookups,
     /// Why all messages of this client fail, whatever they contain.
     denial: Option<String>,
     /// Whether the messages are checked again when they are published. Then only refusals are counted.
-    is_rehearsal: bool,
+    is_dry_run: bool,
     logs_refusals: bool,
     /// Whether a check has been too costly for its pass. From then on, all checks run in time slices.
     is_costly: bool,
@@ -101,38 +103,41 @@ pub struct Intake {
 
 impl SchemaCalls<'_> {
     /// Lets a listener find bad messages before it publishes any. `None` if the stream has no checks.
-    pub fn rehearsal(self, stream: &StreamOutline, client: &Owner) -> Option<Intake> {
-        let intake = Intake::of(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))?;
-        Some(Intake { is_rehearsal: true, ..intake })
+    pub fn dry_run_checker(self, stream: &StreamOutline, client: &Owner) -> Option<SchemaChecker> {
+        let checker = SchemaChecker::of(self.broker, &*self.node.replicas.streams.get_by_id(stream.id)?, Some(client))?;
+        Some(SchemaChecker { is_dry_run: true, ..checker })
     }
 }
 
-impl Intake {
+impl SchemaChecker {
     /// `None` if the stream has no checks.
     #[inline]
     pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
         let lookups = Lookups::new(broker, client, rules.only_counts);
-        Some(Self { denial: rights::denial(broker, rules, client), ..Self::with(rules, lookups, Judge::hurried) })
+        Some(Self {
+            denial: rights::denial(broker, rules, client),
+            ..Self::with(rules, lookups, Validator::cheap_only)
+        })
     }
 
     /// The same for messages that came by a NATS subject. The log names refusals, which a publisher may not hear.
     pub(crate) fn by_subject(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
-        let mut intake = Self::of(broker, stream, client)?;
-        intake.lookups.usable = rights::usable_by_subject(broker, &intake.rules, client);
-        intake.logs_refusals = true;
-        Some(intake)
+        let mut checker = Self::of(broker, stream, client)?;
+        checker.lookups.usable = rights::usable_by_subject(broker, &checker.rules, client);
+        checker.logs_refusals = true;
+        Some(checker)
     }
 
-    fn with(rules: &Arc<SchemaRules>, lookups: Lookups, judge: fn(Arc<PartRule>) -> Judge) -> Self {
-        let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(judge));
+    fn with(rules: &Arc<SchemaRules>, lookups: Lookups, validator: fn(Arc<PartRule>) -> Validator) -> Self {
+        let [value, key] = [&rules.value, &rules.key].map(|rule| rule.clone().map(validator));
         Self {
             rules: Arc::clone(rules),
             value,
             key,
             lookups,
             denial: None,
-            is_rehearsal: false,
+            is_dry_run: false,
             logs_refusals: false,
             is_costly: false,
             time_used: Duration::ZERO,
@@ -142,7 +147,7 @@ impl Intake {
 
     /// For messages that cannot wait long: sets `is_stalled` while the registry is slow. They do not wait for the next
     /// turn at an outside registry, so one wrong publisher does not hold up the others.
-    pub(crate) fn tell_stalls_to(&mut self, is_stalled: &tokio::sync::watch::Sender<bool>) {
+    pub(crate) fn report_stalls_to(&mut self, is_stalled: &tokio::sync::watch::Sender<bool>) {
         self.lookups.is_stalled = Some(is_stalled.clone());
         self.lookups.trusts_recent |= self.lookups.broker.schemas().is_outside();
     }
@@ -158,7 +163,7 @@ impl Intake {
     }
 
     /// The encoder for rows. `None` if values are not checked, or if a stream that only counts has no schema now. The
-    /// registry is asked for a later version unless that was done within `age_max`. If that fails, see [`Self::doubt`].
+    /// registry is asked for a later version unless that was done within `age_max`. See also [`Self::lookup_failure`].
     ///
     /// # Errors
     /// When the registry has no such schema, or does not answer.
@@ -175,13 +180,13 @@ impl Intake {
             let made =
                 self.check_right().and_then(|()| Encoder::new(&rule, choice, &self.lookups.for_publisher(Some(&rule))));
             let refusal = match made {
-                Ok(encoder) => return Ok(Some(encoder.keeping_misfits(self.rules.only_counts))),
-                Err(Stop::Misfit(reason)) => PublishError::Schema { reason },
-                Err(Stop::Needs(name)) if let Some(reason) = self.lookups.failure(&name) => {
+                Ok(encoder) => return Ok(Some(encoder.keeping_mismatches(self.rules.only_counts))),
+                Err(ValidateError::Mismatch(reason)) => PublishError::Schema { reason },
+                Err(ValidateError::NeedsLookup(name)) if let Some(reason) = self.lookups.failure(&name) => {
                     PublishError::SchemaUnknown { reason: reason.to_owned() }
                 }
-                Err(Stop::Needs(name)) => {
-                    self.lookups.learn([name].into(), deadline).await;
+                Err(ValidateError::NeedsLookup(name)) => {
+                    self.lookups.look_up([name].into(), deadline).await;
                     continue;
                 }
             };
@@ -210,7 +215,7 @@ impl Intake {
     }
 
     /// Why the encoder may be outdated. A row that it cannot take must then get this, which clients repeat.
-    pub fn doubt(&self) -> Option<PublishError> {
+    pub fn lookup_failure(&self) -> Option<PublishError> {
         self.lookups.any_failure().map(|reason| PublishError::SchemaUnknown { reason: reason.to_owned() })
     }
 
@@ -218,11 +223,13 @@ impl Intake {
     ///
     /// # Errors
     /// What its publish would get.
-    pub async fn rehearse(&mut self, message: &Message) -> Result<(), PublishError> {
+    pub async fn dry_run(&mut self, message: &Message) -> Result<(), PublishError> {
         let message = message.clone();
         let (bytes, deadline) = (message.payload_bytes(), Instant::now() + TIMEOUT);
-        let ((), walk) = self.run(bytes, deadline, move |intake, walk| intake.look(walk, 0, (&message).into())).await;
-        walk.refused.into_iter().next().map_or(Ok(()), |first| Err(first.refusal))
+        let ((), progress) = self
+            .run(bytes, deadline, move |checker, progress| checker.check_message(progress, 0, (&message).into()))
+            .await;
+        progress.refused.into_iter().next().map_or(Ok(()), |first| Err(first.refusal))
     }
 
     /// Checks a message that was a request of its own in another cluster.
@@ -231,57 +238,58 @@ impl Intake {
     /// What its publish would get here.
     pub async fn check_copy(&mut self, message: &Message) -> Result<(), PublishError> {
         self.time_max = self.time_used + TIME_MAX;
-        self.rehearse(message).await
+        self.dry_run(message).await
     }
 
     /// Checks a request, unless that would have to wait.
     #[inline]
-    pub(crate) fn check_now(intake: Option<&mut Self>, request: &Publish) -> Result<Checked<()>, Unready> {
-        let Some(intake) = intake else { return Ok(Checked(())) };
-        if intake.is_slow(request.payload_bytes()) {
-            return Err(Unready::Waits);
+    pub(crate) fn check_now(checker: Option<&mut Self>, request: &Publish) -> Result<Checked<()>, NotPassed> {
+        let Some(checker) = checker else { return Ok(Checked(())) };
+        if checker.is_slow(request.payload_bytes()) {
+            return Err(NotPassed::MustWait);
         }
-        let mut walk = Walk::default();
-        intake.look_at_all(&mut walk, request);
-        if !walk.is_final() || walk.stopped_at.is_some() {
-            return Err(Unready::Waits);
+        let mut progress = CheckProgress::default();
+        checker.check_messages(&mut progress, request);
+        if !progress.is_final() || progress.stopped_at.is_some() {
+            return Err(NotPassed::MustWait);
         }
-        intake.count(&mut walk);
-        walk.verdict(request).map_err(Unready::Refused)
+        checker.count(&mut progress);
+        progress.verdict(request).map_err(NotPassed::Refused)
     }
 
     /// Checks a request. Waits for the registry, at most until `deadline`.
     pub(crate) async fn check(
-        intake: Option<&mut Self>,
+        checker: Option<&mut Self>,
         request: Publish,
         deadline: Option<Instant>,
     ) -> Result<Checked<Publish>, PublishError> {
-        let Some(intake) = intake else { return Ok(Checked(request)) };
-        match Self::check_now(Some(intake), &request) {
+        let Some(checker) = checker else { return Ok(Checked(request)) };
+        match Self::check_now(Some(checker), &request) {
             Ok(passed) => return Ok(passed.for_request(request)),
-            Err(Unready::Refused(refusal)) => return Err(refusal),
-            Err(Unready::Waits) => {}
+            Err(NotPassed::Refused(refusal)) => return Err(refusal),
+            Err(NotPassed::MustWait) => {}
         }
         let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + TIMEOUT));
-        // The earlier messages of this intake were requests of their own.
-        intake.time_max = intake.time_used + TIME_MAX;
+        // The earlier messages of this checker were requests of their own.
+        checker.time_max = checker.time_used + TIME_MAX;
         // Boxed, because every publish would carry the large future of this rare case.
-        let running =
-            intake.run(request.payload_bytes(), deadline, move |intake, walk| intake.look_at_all(walk, &copy));
+        let running = checker
+            .run(request.payload_bytes(), deadline, move |checker, progress| checker.check_messages(progress, &copy));
         Ok(Box::pin(running).await.1.verdict(&request)?.for_request(request))
     }
 
-    /// Checks a batch of so many bytes. `read` shows each of its messages to [`Self::look`].
+    /// Checks a batch of so many bytes. `read` shows each of its messages to [`Self::check_message`].
     pub(crate) async fn check_batch<T: Send + 'static, E: Send + 'static>(
         mut self,
         bytes: usize,
-        read: impl Fn(&mut Self, &mut Walk) -> Result<T, E> + Send + 'static,
+        read: impl Fn(&mut Self, &mut CheckProgress) -> Result<T, E> + Send + 'static,
         refusal: impl FnOnce(Vec<RefusedMessage>) -> E,
     ) -> Result<Checked<T>, E> {
-        let read =
-            move |intake: &mut Self, walk: &mut Walk| read(intake, walk).inspect_err(|_| *walk = Walk::default());
-        let (batch, walk) = self.run(bytes, Instant::now() + TIMEOUT, read).await;
-        if walk.refused.is_empty() { batch.map(Checked) } else { Err(refusal(walk.refused)) }
+        let read = move |checker: &mut Self, progress: &mut CheckProgress| {
+            read(checker, progress).inspect_err(|_| *progress = CheckProgress::default())
+        };
+        let (batch, progress) = self.run(bytes, Instant::now() + TIMEOUT, read).await;
+        if progress.refused.is_empty() { batch.map(Checked) } else { Err(refusal(progress.refused)) }
     }
 
     fn reads_all(&self) -> bool {
@@ -297,145 +305,151 @@ impl Intake {
         &mut self,
         bytes: usize,
         mut deadline: Instant,
-        mut read: impl FnMut(&mut Self, &mut Walk) -> T + Send + 'static,
-    ) -> (T, Walk) {
-        let mut walk = Walk::default();
+        mut read: impl FnMut(&mut Self, &mut CheckProgress) -> T + Send + 'static,
+    ) -> (T, CheckProgress) {
+        let mut progress = CheckProgress::default();
         let mut has_time = self.allow_time_for(bytes).is_ok();
         loop {
             let result;
             if self.is_slow(bytes) {
-                walk.begin_pass(match has_time {
-                    true if self.is_costly => Budget::Time(None),
-                    true => Budget::Bytes(JOB_BYTES_MAX),
-                    false => Budget::Bytes(0),
+                progress.begin_pass(match has_time {
+                    true if self.is_costly => PassBudget::Time(None),
+                    true => PassBudget::Bytes(JOB_BYTES_MAX),
+                    false => PassBudget::Bytes(0),
                 });
-                let judge = if self.is_costly { Judge::new } else { Judge::hurried };
+                let validator = if self.is_costly { Validator::new } else { Validator::cheap_only };
                 let mut twin =
-                    Self { denial: self.denial.clone(), ..Self::with(&self.rules, self.lookups.clone(), judge) };
+                    Self { denial: self.denial.clone(), ..Self::with(&self.rules, self.lookups.clone(), validator) };
                 let began = Instant::now();
-                (result, read, walk) = self.compute(move || (read(&mut twin, &mut walk), read, walk)).await;
+                (result, read, progress) = self.compute(move || (read(&mut twin, &mut progress), read, progress)).await;
                 // The deadline is only for the registry.
                 deadline += began.elapsed();
             } else {
-                walk.begin_pass(if self.reads_all() { Budget::Bytes(INLINE_UNPACKED_BYTES_MAX) } else { Budget::All });
-                result = read(self, &mut walk);
+                progress.begin_pass(if self.reads_all() {
+                    PassBudget::Bytes(INLINE_UNPACKED_BYTES_MAX)
+                } else {
+                    PassBudget::All
+                });
+                result = read(self, &mut progress);
             }
             has_time = self.time_used <= self.time_max;
-            match walk.stopped_at {
+            match progress.stopped_at {
                 Some(_) if has_time => {
                     self.is_costly = true;
                     continue;
                 }
-                Some(index) => self.note_stop(&mut walk, index, Stop::Misfit(TOO_COSTLY.to_owned())),
+                Some(index) => self.note_error(&mut progress, index, ValidateError::Mismatch(TOO_COSTLY.to_owned())),
                 None => {}
             }
-            if walk.is_final() {
-                self.count(&mut walk);
-                return (result, walk);
+            if progress.is_final() {
+                self.count(&mut progress);
+                return (result, progress);
             }
-            self.lookups.learn(std::mem::take(&mut walk).needs, deadline).await;
+            self.lookups.look_up(std::mem::take(&mut progress).needs, deadline).await;
         }
     }
 
-    fn look_at_all(&mut self, walk: &mut Walk, request: &Publish) {
-        request.messages().zip(0..).for_each(|(message, index)| self.look(walk, index, message.into()));
+    fn check_messages(&mut self, progress: &mut CheckProgress, request: &Publish) {
+        request.messages().zip(0..).for_each(|(message, index)| self.check_message(progress, index, message.into()));
     }
 
-    /// Judges the message at this position of its request.
+    /// Validates the message at this position of its request.
     #[inline]
-    pub(crate) fn look(&mut self, walk: &mut Walk, index: u32, content: Content<'_>) {
+    pub(crate) fn check_message(&mut self, progress: &mut CheckProgress, index: u32, content: Content<'_>) {
         let bytes = MESSAGE_COST_BYTES + content.value().len() + content.key().map_or(0, <[u8]>::len);
-        if !walk.takes(index, bytes) {
+        if !progress.takes(index, bytes) {
             return;
         }
-        match self.judge(content) {
-            Ok(Judged::Passed) => walk.counts[CheckResult::Passed as usize] += 1,
-            Ok(Judged::LeftOut) => {
+        match self.validate(content) {
+            Ok(Validation::Passed) => progress.counts[CheckResult::Passed as usize] += 1,
+            Ok(Validation::Deferred) => {
                 self.is_costly = true;
-                walk.stopped_at = Some(index);
+                progress.stopped_at = Some(index);
             }
-            Err(Stop::Misfit(reason)) if self.lookups.usable == Usable::All && !self.rules.only_counts => {
+            Err(ValidateError::Mismatch(reason))
+                if self.lookups.usable == UsableSchemas::All && !self.rules.only_counts =>
+            {
                 self.log_refusal(reason);
-                self.note_stop(walk, index, Stop::Misfit(self.refusal_for_publisher(content)));
+                self.note_error(progress, index, ValidateError::Mismatch(self.refusal_for_publisher(content)));
             }
-            Err(stop) => self.note_stop(walk, index, stop),
+            Err(error) => self.note_error(progress, index, error),
         }
     }
 
-    /// Judges a message that does not fit again, so that its refusal tells nothing of a hidden schema.
+    /// Validates a message that does not fit again, so that its refusal tells nothing of a hidden schema.
     #[cold]
     fn refusal_for_publisher(&self, content: Content<'_>) -> String {
-        let mut limited = Self::with(&self.rules, self.lookups.clone(), Judge::new);
-        limited.lookups.usable = Usable::Readable;
-        match limited.judge(content) {
-            Err(Stop::Misfit(reason)) => reason,
+        let mut limited = Self::with(&self.rules, self.lookups.clone(), Validator::new);
+        limited.lookups.usable = UsableSchemas::Readable;
+        match limited.validate(content) {
+            Err(ValidateError::Mismatch(reason)) => reason,
             // The verdict is known. If the registry were asked again, its outage could let the message in.
-            Err(Stop::Needs(name)) => format!("the registry does not have {name}"),
+            Err(ValidateError::NeedsLookup(name)) => format!("the registry does not have {name}"),
             Ok(_) => "the message does not fit its schema".to_owned(),
         }
     }
 
     #[inline]
-    fn check_right(&self) -> Result<(), Stop> {
+    fn check_right(&self) -> Result<(), ValidateError> {
         match &self.denial {
-            Some(reason) => Err(Stop::Misfit(reason.clone())),
+            Some(reason) => Err(ValidateError::Mismatch(reason.clone())),
             None => Ok(()),
         }
     }
 
     #[inline]
-    fn judge(&mut self, content: Content<'_>) -> Result<Judged, Stop> {
+    fn validate(&mut self, content: Content<'_>) -> Result<Validation, ValidateError> {
         self.check_right()?;
         let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
-        if let Some((judge, key)) = self.key.as_mut().zip(content.key())
-            && judge.judge(part(key, KEY_ID_HEADER), &self.lookups.for_publisher(self.rules.key.as_deref()))?
-                == Judged::LeftOut
+        if let Some((validator, key)) = self.key.as_mut().zip(content.key())
+            && validator.validate(part(key, KEY_ID_HEADER), &self.lookups.for_publisher(self.rules.key.as_deref()))?
+                == Validation::Deferred
         {
-            return Ok(Judged::LeftOut);
+            return Ok(Validation::Deferred);
         }
         match self.value.as_mut().filter(|_| !content.is_tombstone()) {
-            Some(judge) => judge.judge(
+            Some(validator) => validator.validate(
                 part(content.value(), VALUE_ID_HEADER),
                 &self.lookups.for_publisher(self.rules.value.as_deref()),
             ),
-            None => Ok(Judged::Passed),
+            None => Ok(Validation::Passed),
         }
     }
 
     #[cold]
-    fn note_stop(&self, walk: &mut Walk, index: u32, stop: Stop) {
-        let accepts_outage = self.lookups.broker.schemas().config().accepts_unjudged;
+    fn note_error(&self, progress: &mut CheckProgress, index: u32, error: ValidateError) {
+        let accepts_outage = self.lookups.broker.schemas().config().accepts_unchecked;
         let accepts = |name: &_| self.rules.only_counts || accepts_outage && self.lookups.is_outage(name);
-        let (result, refusal) = match stop {
-            Stop::Misfit(reason) if self.rules.only_counts => {
-                walk.counted.get_or_insert(reason);
+        let (result, refusal) = match error {
+            ValidateError::Mismatch(reason) if self.rules.only_counts => {
+                progress.counted.get_or_insert(reason);
                 (CheckResult::Counted, None)
             }
-            Stop::Misfit(reason) => (CheckResult::Refused, Some(PublishError::Schema { reason })),
-            Stop::Needs(name) => match self.lookups.failure(&name) {
+            ValidateError::Mismatch(reason) => (CheckResult::Refused, Some(PublishError::Schema { reason })),
+            ValidateError::NeedsLookup(name) => match self.lookups.failure(&name) {
                 Some(_) if accepts(&name) => (CheckResult::Unjudged, None),
                 Some(reason) => (CheckResult::Unavailable, Some(PublishError::SchemaUnknown { reason: reason.into() })),
-                None => return walk.needs.extend((walk.needs.len() < NAMES_MAX).then_some(name)),
+                None => return progress.needs.extend((progress.needs.len() < NAMES_MAX).then_some(name)),
             },
         };
-        walk.counts[result as usize] += 1;
-        let named = refusal.filter(|_| walk.refused.len() < REFUSALS_MAX);
-        walk.refused.extend(named.map(|refusal| RefusedMessage { index, refusal }));
+        progress.counts[result as usize] += 1;
+        let named = refusal.filter(|_| progress.refused.len() < REFUSALS_MAX);
+        progress.refused.extend(named.map(|refusal| RefusedMessage { index, refusal }));
     }
 
-    fn count(&self, walk: &mut Walk) {
-        if self.is_rehearsal && walk.refused.is_empty() {
+    fn count(&self, progress: &mut CheckProgress) {
+        if self.is_dry_run && progress.refused.is_empty() {
             return;
         }
         let totals = &self.rules.counts;
-        for (total, count) in totals.results.iter().zip(walk.counts).filter(|(_, count)| *count > 0) {
+        for (total, count) in totals.results.iter().zip(progress.counts).filter(|(_, count)| *count > 0) {
             total.fetch_add(count, Ordering::Relaxed);
         }
         let stream = &self.rules.stream;
-        if let Some(reason) = walk.counted.take().filter(|_| self.may_log()) {
+        if let Some(reason) = progress.counted.take().filter(|_| self.may_log()) {
             tracing::warn!(%stream, "a message is stored although it does not fit: {reason}");
         }
-        if let Some(first) = walk.refused.first().filter(|_| self.logs_refusals) {
+        if let Some(first) = progress.refused.first().filter(|_| self.logs_refusals) {
             self.log_refusal(&first.refusal);
         }
     }
@@ -457,7 +471,7 @@ impl Intake {
     }
 }
 
-impl Walk {
+impl CheckProgress {
     fn verdict(self, request: &Publish) -> Result<Checked<()>, PublishError> {
         match self.refused.into_iter().next() {
             None => Ok(Checked(())),

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use super::compile_cost::repeats_work;
 use super::documents::{Applied, Node};
-use super::meter::Prices;
+use super::meter::StepCosts;
 use super::pattern::Pattern;
 use super::pattern_cost::PatternCost;
 use super::size::{children, copy_bytes};
 use crate::budget::Budget;
-use crate::misfit::InvalidSchema;
+use crate::mismatch::InvalidSchema;
 
 /// The most patterns, the memory that they share, and the most for one of them.
 const PATTERNS_MAX: usize = 1000;
@@ -27,7 +27,7 @@ const DIVISION_STEPS: usize = 24;
 
 /// Counts over all documents. They err on the high side, because examples look like schemas.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct CostEstimate {
     patterns: usize,
     unicode_patterns: usize,
     pattern_texts: BTreeSet<String>,
@@ -60,23 +60,23 @@ pub(super) struct Survey {
     in_place: usize,
 }
 
-impl Survey {
+impl CostEstimate {
     pub(super) fn of<'a>(roots: impl Iterator<Item = Node<'a>>, budget: &Budget) -> Result<Self, InvalidSchema> {
-        let mut survey = Self::default();
-        roots.for_each(|root| survey.add(root, true));
-        if survey.patterns > PATTERNS_MAX {
+        let mut estimate = Self::default();
+        roots.for_each(|root| estimate.add(root, true));
+        if estimate.patterns > PATTERNS_MAX {
             return Err(InvalidSchema::new(format_args!("it has more than {PATTERNS_MAX} patterns")));
         }
-        let bytes_max = survey.pattern_bytes_max();
-        for text in std::mem::take(&mut survey.pattern_texts) {
+        let bytes_max = estimate.pattern_bytes_max();
+        for text in std::mem::take(&mut estimate.pattern_texts) {
             let pattern = Pattern::new(&text, PatternCost::of(&text, bytes_max, budget)?, bytes_max);
-            survey.by_text.insert(text, Arc::new(pattern));
+            estimate.by_text.insert(text, Arc::new(pattern));
         }
         // For a target in a long chain, `jsonschema` copies the list of the targets that lead to it.
-        budget.spend(survey.targets.len().saturating_pow(2).saturating_mul(8))?;
+        budget.spend(estimate.targets.len().saturating_pow(2).saturating_mul(8))?;
         // It also searches each value among the subschemas with another draft.
-        budget.spend(survey.inner_drafts.saturating_mul(survey.document_bytes / 64))?;
-        Ok(survey)
+        budget.spend(estimate.inner_drafts.saturating_mul(estimate.document_bytes / 64))?;
+        Ok(estimate)
     }
 
     fn add(&mut self, node: Node<'_>, is_root: bool) {
@@ -146,10 +146,10 @@ impl Survey {
         texts.into_iter().map(|text| &self.by_text[text]).filter(|it| it.cost.backtracks).cloned().collect()
     }
 
-    pub(super) fn prices(&self, applied: Applied) -> Prices {
+    pub(super) fn step_costs(&self, applied: Applied) -> StepCosts {
         let widths = self.name_patterns.iter().map(|texts| texts.iter().map(|text| self.width(text)).sum());
         let blind = if self.has_unknown_references() { self.blind } else { self.blind.min(applied.count) };
-        Prices {
+        StepCosts {
             read: applied.height / 8,
             child: blind,
             name: self.name_patterns.iter().map(Vec::len).max().unwrap_or(0),

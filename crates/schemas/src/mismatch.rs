@@ -26,7 +26,7 @@ impl InvalidSchema {
 
 /// A field and what is wrong with it. It never has the field's value, so it can be logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misfit(Box<Details>);
+pub struct Mismatch(Box<Details>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Details {
@@ -35,7 +35,7 @@ struct Details {
     reason: String,
 }
 
-impl Misfit {
+impl Mismatch {
     #[cold]
     pub(crate) fn new(reason: impl Display) -> Self {
         Self(Box::new(Details { path: Vec::new(), reason: cut(reason, REASON_CHARACTERS_MAX) }))
@@ -93,7 +93,7 @@ impl Misfit {
     }
 }
 
-impl Display for Misfit {
+impl Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.field() {
             Some(field) if let Some(rest) = self.0.reason.strip_prefix("it has no ") => {
@@ -105,12 +105,12 @@ impl Display for Misfit {
     }
 }
 
-impl std::error::Error for Misfit {}
+impl std::error::Error for Mismatch {}
 
 /// A short text without control characters.
 #[inline(never)]
 fn cut(text: impl Display, characters_max: usize) -> String {
-    let mut start = Start { text: String::with_capacity(64), characters_left: characters_max };
+    let mut start = BoundedText { text: String::with_capacity(64), characters_left: characters_max };
     if write!(start, "{text}").is_err() {
         start.text.push('…');
     }
@@ -118,12 +118,12 @@ fn cut(text: impl Display, characters_max: usize) -> String {
 }
 
 /// Ends the formatting when it is full, so that a long name costs no more than a short one.
-struct Start {
+struct BoundedText {
     text: String,
     characters_left: usize,
 }
 
-impl Write for Start {
+impl Write for BoundedText {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for character in text.chars() {
             self.characters_left = self.characters_left.checked_sub(1).ok_or(fmt::Error)?;

@@ -24,25 +24,25 @@ const RECORD_BYTES: u64 = 384;
 const OWNER_HEADER: &str = "owner";
 
 #[derive(Debug, Default)]
-pub(crate) struct OwnCopy {
-    pub(crate) followed: Mutex<Followed>,
+pub(crate) struct RegistryCopy {
+    pub(crate) followed: Mutex<AppliedRecords>,
     /// The number of the last round of reads that has begun.
     pub(crate) begun: AtomicU64,
     /// The last one that has ended.
-    pub(crate) ended: watch::Sender<Round>,
+    pub(crate) ended: watch::Sender<ReadRound>,
     pub(crate) is_wanted: Arc<Notify>,
 }
 
 /// One try to read the stream to its end.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Round {
+pub(crate) struct ReadRound {
     pub(crate) number: u64,
     pub(crate) failure: Option<String>,
 }
 
 /// What the records before `end` say.
 #[derive(Debug, Default)]
-pub(crate) struct Followed {
+pub(crate) struct AppliedRecords {
     pub(crate) registry: Arc<Registry>,
     pub(crate) end: Offset,
     /// Whether it has been at the end of the stream.
@@ -57,7 +57,7 @@ struct Cost {
     bytes: u64,
 }
 
-impl Followed {
+impl AppliedRecords {
     pub(crate) fn apply(&mut self, Record { key, value, headers, .. }: &Record) {
         let key = key.as_deref().unwrap_or_default();
         Arc::make_mut(&mut self.registry).apply(key, value);

@@ -12,7 +12,7 @@ use crate::streams::CheckResult;
 
 /// The check of the messages of one request.
 #[derive(Debug, Default)]
-pub(crate) struct Walk {
+pub(crate) struct CheckProgress {
     pub(super) refused: Vec<RefusedMessage>,
     pub(super) needs: BTreeSet<SchemaName>,
     pub(super) counts: [u64; CheckResult::NAMES.len()],
@@ -22,12 +22,12 @@ pub(crate) struct Walk {
     pub(super) stopped_at: Option<u32>,
     /// The first message of the present pass.
     first: u32,
-    budget: Budget,
+    budget: PassBudget,
 }
 
 /// How much one pass may check.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Budget {
+pub(super) enum PassBudget {
     /// All messages, because their cost is known to be small.
     #[default]
     All,
@@ -37,8 +37,8 @@ pub(super) enum Budget {
     Time(Option<TimeSlice>),
 }
 
-impl Walk {
-    pub(super) fn begin_pass(&mut self, budget: Budget) {
+impl CheckProgress {
+    pub(super) fn begin_pass(&mut self, budget: PassBudget) {
         self.first = self.stopped_at.take().unwrap_or_default();
         self.budget = budget;
     }
@@ -50,10 +50,10 @@ impl Walk {
             return false;
         }
         let fits = match &mut self.budget {
-            Budget::All => true,
-            Budget::Bytes(left) => left.checked_sub(bytes).map(|rest| *left = rest).is_some(),
-            Budget::Time(Some(slice)) => !slice.is_over(),
-            Budget::Time(slice @ None) => {
+            PassBudget::All => true,
+            PassBudget::Bytes(left) => left.checked_sub(bytes).map(|rest| *left = rest).is_some(),
+            PassBudget::Time(Some(slice)) => !slice.is_over(),
+            PassBudget::Time(slice @ None) => {
                 *slice = Some(TimeSlice::begin());
                 true
             }
@@ -76,14 +76,16 @@ mod tests {
 
     #[test]
     fn the_passes_take_each_message_once() {
-        let mut walk = Walk::default();
+        let mut progress = CheckProgress::default();
         let mut pass = |budget| {
-            walk.begin_pass(budget);
-            Vec::from_iter((0..).zip([4, 4, 9, 1]).filter(|(index, bytes)| walk.takes(*index, *bytes)).map(|it| it.0))
+            progress.begin_pass(budget);
+            Vec::from_iter(
+                (0..).zip([4, 4, 9, 1]).filter(|(index, bytes)| progress.takes(*index, *bytes)).map(|it| it.0),
+            )
         };
-        assert_eq!(pass(Budget::Bytes(10)), [0, 1]);
-        assert!(pass(Budget::Bytes(8)).is_empty());
-        assert_eq!(pass(Budget::All), [2, 3]);
-        assert_eq!(walk.stopped_at, None);
+        assert_eq!(pass(PassBudget::Bytes(10)), [0, 1]);
+        assert!(pass(PassBudget::Bytes(8)).is_empty());
+        assert_eq!(pass(PassBudget::All), [2, 3]);
+        assert_eq!(progress.stopped_at, None);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{Intake, PublishError, StreamOutline};
+use liftbridge_broker::{PublishError, SchemaChecker, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, Row, RowEncoder, RowFault};
 use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
 use liftbridge_types::Message;
@@ -19,47 +19,51 @@ const VERSION_AGE_MAX: Duration = Duration::from_secs(1);
 type RoutedRow = Result<(u32, Message), BadRow>;
 
 /// The schema of one request.
-pub(super) struct Fitting {
-    intake: Option<Intake>,
+pub(super) struct RowSchema {
+    checker: Option<SchemaChecker>,
     encoder: Option<Encoder>,
     /// The choice of an encoder that may be outdated. The registry is asked about it at the first bad row.
     unconfirmed: Option<EncoderChoice>,
     /// Why the encoder may not be the latest one. Then a bad row may be a good one of a later version.
-    doubt: Option<Refusal>,
+    lookup_failure: Option<Refusal>,
     /// Whether a row can be refused later.
-    rehearses: bool,
+    is_dry_run: bool,
     /// Set if the encoder is costly. It stands in for the request's parser while a job of the compute pool has that.
     spare_parser: Option<Parser>,
 }
 
-impl Fitting {
+impl RowSchema {
     pub(super) async fn new(caller: &Caller, stream: &StreamOutline, plan: &Plan) -> Result<Self, Refusal> {
-        let mut intake = caller.broker.schemas().rehearsal(stream, caller.gate.owner());
+        let mut checker = caller.broker.schemas().dry_run_checker(stream, caller.gate.owner());
         let layout = &plan.options.layout;
         // A field that would be dropped is worth a wait.
         let may_be_old = caller.broker.schemas().is_outside() && !plan.drops_extra;
         let age_max = if may_be_old { VERSION_AGE_MAX } else { Duration::ZERO };
-        let encoder = match intake.as_mut().filter(|_| layout.format() != Format::Raw) {
-            Some(intake) => {
-                Box::pin(intake.encoder(&plan.schema, age_max)).await.map_err(|error| Refusal::from(&error))?
+        let encoder = match checker.as_mut().filter(|_| layout.format() != Format::Raw) {
+            Some(checker) => {
+                Box::pin(checker.encoder(&plan.schema, age_max)).await.map_err(|error| Refusal::from(&error))?
             }
             None => None,
         };
-        let only_counts = intake.as_ref().is_some_and(Intake::only_counts);
+        let only_counts = checker.as_ref().is_some_and(SchemaChecker::only_counts);
         if encoder.is_none() && !only_counts && (plan.schema != EncoderChoice::default() || plan.drops_extra) {
             let error = "`schema_version`, `message` and `extra` need a stream that checks its values: \
                          see `liftbridge-admin streams alter --schema-check`";
             return Err(Refusal::bad_parameter(error));
         }
-        let doubt = intake.as_ref().and_then(Intake::doubt).filter(|_| !only_counts).map(|it| Refusal::from(&it));
-        if let Some(doubt) = doubt.as_ref().filter(|_| plan.drops_extra) {
-            return Err(doubt.clone());
+        let lookup_failure = checker
+            .as_ref()
+            .and_then(SchemaChecker::lookup_failure)
+            .filter(|_| !only_counts)
+            .map(|it| Refusal::from(&it));
+        if let Some(lookup_failure) = lookup_failure.as_ref().filter(|_| plan.drops_extra) {
+            return Err(lookup_failure.clone());
         }
         let encodes_all = encoder.is_some() && !matches!(layout, Layout::Json(json) if json.as_messages);
-        let rehearses = !only_counts && (!encodes_all || intake.as_ref().is_some_and(Intake::checks_keys));
+        let is_dry_run = !only_counts && (!encodes_all || checker.as_ref().is_some_and(SchemaChecker::checks_keys));
         let unconfirmed = (may_be_old && !only_counts && encoder.is_some()).then(|| plan.schema.clone());
         let spare_parser = encoder.as_ref().is_some_and(Encoder::is_costly).then(|| Parser::new(plan.options.clone()));
-        Ok(Self { intake, encoder, unconfirmed, doubt, rehearses, spare_parser })
+        Ok(Self { checker, encoder, unconfirmed, lookup_failure, is_dry_run, spare_parser })
     }
 
     pub(super) fn schema_id(&self) -> Option<i32> {
@@ -76,14 +80,14 @@ impl Fitting {
         }
         let encode: RowEncoder = Box::new(move |JsonRow { value, headers, decimal_sign }| {
             let encoded = encoder.encode(value, headers, RowRules { decimal_sign, ..rules });
-            encoded.map_err(|misfit| RowFault { column: misfit.field(), reason: misfit.reason().to_owned() })
+            encoded.map_err(|mismatch| RowFault { column: mismatch.field(), reason: mismatch.reason().to_owned() })
         });
         Parser::new(options).encoding(Some(encode))
     }
 
     /// Whether the stream has checks. If not, [`Self::next_row`] would only cost time.
     pub(super) fn has_checks(&self) -> bool {
-        self.intake.is_some()
+        self.checker.is_some()
     }
 
     /// The parser's next row with its partition. It is a bad one if the stream would refuse it.
@@ -99,29 +103,29 @@ impl Fitting {
             Some(_) => Box::pin(self.next_costly_row(parser)).await?.map(|row| routing.route(row, parser)),
             None => routing.next_row(parser),
         };
-        if let Some(row) = row.as_mut().filter(|row| self.rehearses || row.is_err()) {
-            self.rehearse(parser, row).await?;
+        if let Some(row) = row.as_mut().filter(|row| self.is_dry_run || row.is_err()) {
+            self.dry_run(parser, row).await?;
         }
         Ok(row)
     }
 
     /// Not cancel safe, because the job has the parser. A publish runs to its end.
     async fn next_costly_row(&mut self, parser: &mut Parser) -> Result<Option<Result<Row, BadRow>>, Refusal> {
-        let Some((intake, spare)) = self.intake.as_mut().zip(self.spare_parser.take()) else {
+        let Some((checker, spare)) = self.checker.as_mut().zip(self.spare_parser.take()) else {
             return Ok(parser.next_row());
         };
         let mut lent = std::mem::replace(parser, spare);
-        let (row, lent) = intake.compute(move || (lent.next_row(), lent)).await;
+        let (row, lent) = checker.compute(move || (lent.next_row(), lent)).await;
         self.spare_parser = Some(std::mem::replace(parser, lent));
         let bytes = if let Some(Ok(row)) = &row { row.message.payload_bytes() } else { 0 };
-        intake.allow_time_for(bytes).map_err(|reason| Refusal::new(Code::TooLarge, reason))?;
+        checker.allow_time_for(bytes).map_err(|reason| Refusal::new(Code::TooLarge, reason))?;
         Ok(row)
     }
 
-    async fn rehearse(&mut self, parser: &mut Parser, row: &mut RoutedRow) -> Result<(), Refusal> {
-        let Some(intake) = &mut self.intake else { return Ok(()) };
+    async fn dry_run(&mut self, parser: &mut Parser, row: &mut RoutedRow) -> Result<(), Refusal> {
+        let Some(checker) = &mut self.checker else { return Ok(()) };
         let Ok((_, message)) = &*row else { return Box::pin(self.confirm_encoder()).await };
-        match Box::pin(intake.rehearse(message)).await {
+        match Box::pin(checker.dry_run(message)).await {
             Ok(()) => {}
             Err(PublishError::Schema { reason }) => *row = Err(parser.refuse_last(reason)),
             Err(error) => return Err((&error).into()),
@@ -131,23 +135,27 @@ impl Fitting {
 
     /// A row is bad for good only if the latest version refuses it.
     async fn confirm_encoder(&mut self) -> Result<(), Refusal> {
-        if let Some((choice, intake)) = self.unconfirmed.take().zip(self.intake.as_mut()) {
-            let latest = intake.encoder(&choice, Duration::ZERO).await.map_err(|error| Refusal::from(&error))?;
+        if let Some((choice, checker)) = self.unconfirmed.take().zip(self.checker.as_mut()) {
+            let latest = checker.encoder(&choice, Duration::ZERO).await.map_err(|error| Refusal::from(&error))?;
             let is_outdated = latest.as_ref().map(Encoder::id) != self.encoder.as_ref().map(Encoder::id);
             let outdated = || PublishError::SchemaUnknown { reason: "the subject has just got a new version".into() };
-            self.doubt = intake.doubt().or(is_outdated.then(outdated)).map(|it| Refusal::from(&it));
+            self.lookup_failure = checker.lookup_failure().or(is_outdated.then(outdated)).map(|it| Refusal::from(&it));
         }
-        self.doubt.clone().map_or(Ok(()), Err)
+        self.lookup_failure.clone().map_or(Ok(()), Err)
     }
 
     /// All rows have passed.
-    pub(super) fn end_rehearsal(&mut self) {
-        self.rehearses = false;
+    pub(super) fn end_dry_run(&mut self) {
+        self.is_dry_run = false;
     }
 }
 
 /// Encodes a single message by the version at hand. If it does not fit, the registry is asked for a later one.
-pub(crate) async fn encode_message(mut intake: Intake, is_outside: bool, message: Message) -> Result<Message, Refusal> {
+pub(crate) async fn encode_message(
+    mut checker: SchemaChecker,
+    is_outside: bool,
+    message: Message,
+) -> Result<Message, Refusal> {
     let mut asks = false;
     loop {
         let age_max = if !asks {
@@ -157,8 +165,8 @@ pub(crate) async fn encode_message(mut intake: Intake, is_outside: bool, message
         } else {
             Duration::ZERO
         };
-        let encoder = intake.encoder(&EncoderChoice::default(), age_max).await.map_err(|it| Refusal::from(&it))?;
-        let Some(encoder) = encoder.map(|it| it.keeping_misfits(asks && intake.only_counts())) else {
+        let encoder = checker.encoder(&EncoderChoice::default(), age_max).await.map_err(|it| Refusal::from(&it))?;
+        let Some(encoder) = encoder.map(|it| it.keeping_mismatches(asks && checker.only_counts())) else {
             return Ok(message);
         };
         let schema_id = encoder.id();
@@ -169,13 +177,13 @@ pub(crate) async fn encode_message(mut intake: Intake, is_outside: bool, message
             let encoded = encoder.encode(&mut value, &mut row.headers, RowRules::default());
             encoded.map(|()| Message { value: value.into(), ..row })
         };
-        let encoded = if is_costly { intake.compute(encode).await } else { encode() };
+        let encoded = if is_costly { checker.compute(encode).await } else { encode() };
         match encoded {
             Ok(encoded) => return Ok(encoded),
             Err(_) if !asks => asks = true,
-            Err(_) if let Some(doubt) = intake.doubt() => return Err((&doubt).into()),
-            Err(misfit) => {
-                return Err(Refusal::new(Code::BadRow, misfit.under(format_args!("schema {schema_id}"))));
+            Err(_) if let Some(lookup_failure) = checker.lookup_failure() => return Err((&lookup_failure).into()),
+            Err(mismatch) => {
+                return Err(Refusal::new(Code::BadRow, mismatch.under(format_args!("schema {schema_id}"))));
             }
         }
     }

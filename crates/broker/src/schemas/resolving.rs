@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_schemas::{Answer, Bundle, Code, Found, RegistryError, Schema, View};
+use liftbridge_schemas::{Bundle, Code, LookupAnswer, RegistryError, ResolvedSchema, Schema, View};
 use liftbridge_types::{Offset, RegisteredSchema, SchemaDefinition, SchemaName};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -32,7 +32,7 @@ pub struct SubjectVersions {
 }
 
 /// What a check wants to know of the registry.
-pub(super) struct Question {
+pub(super) struct LookupRequest {
     pub(super) name: SchemaName,
     /// Whether a schema that is at hand is not enough.
     pub(super) needs_fresh: bool,
@@ -120,7 +120,7 @@ impl<'a> SchemaCalls<'a> {
     }
 
     /// The answer for a check. The error is [`Code::NotPermitted`] if the client is over a limit.
-    pub(super) async fn answer(self, question: Question) -> Result<Answer, RegistryError> {
+    pub(super) async fn answer(self, question: LookupRequest) -> Result<LookupAnswer, RegistryError> {
         if !self.is_outside() {
             return self.own_answer(question).await;
         }
@@ -135,8 +135,8 @@ impl<'a> SchemaCalls<'a> {
 
     async fn own_answer(
         self,
-        Question { name, needs_fresh, owner, deadline }: Question,
-    ) -> Result<Answer, RegistryError> {
+        LookupRequest { name, needs_fresh, owner, deadline }: LookupRequest,
+    ) -> Result<LookupAnswer, RegistryError> {
         self.check_internal()?;
         let at_hand = || {
             let followed = self.node.schemas.copy.followed.lock();
@@ -155,8 +155,8 @@ impl<'a> SchemaCalls<'a> {
         // The job itself keeps the answer. So a client that has timed out finds it at its next try.
         let find = move || {
             let found = node.schemas.find_in(&view, &name, compiler.as_ref())?;
-            node.schemas.known.lock().insert(name, found.clone(), asked_at, end);
-            Ok(Answer { found, is_fresh })
+            node.schemas.cache.lock().insert(name, found.clone(), asked_at, end);
+            Ok(LookupAnswer { found, is_fresh })
         };
         match &compiled {
             Ok(None) => self.compute(owner.as_ref(), find).await,
@@ -164,7 +164,7 @@ impl<'a> SchemaCalls<'a> {
         }
     }
 
-    fn last_attempt(self, Question { name, owner, .. }: &Question) -> Result<LastAttempt, RegistryError> {
+    fn last_attempt(self, LookupRequest { name, owner, .. }: &LookupRequest) -> Result<LastAttempt, RegistryError> {
         let mut lookups = self.node.schemas.lookups.lock();
         let is_recent = |last: &Option<Attempt>| last.as_ref().is_some_and(|it| it.began.elapsed() < ASK_INTERVAL);
         lookups.retain(|_, Lookup { last, .. }| {
@@ -173,25 +173,25 @@ impl<'a> SchemaCalls<'a> {
         if let Some(lookup) = lookups.get(name) {
             return Ok(Arc::clone(&lookup.last));
         }
-        let mut place = self.node.schemas.lookup_places.claim(owner.as_ref());
+        let mut place = self.node.schemas.lookup_permits.claim(owner.as_ref());
         if !place.try_resize(1) {
             return Err(Code::NotPermitted.because(place.refuse()));
         }
         let last = LastAttempt::default();
-        lookups.insert(name.clone(), Lookup { last: Arc::clone(&last), _place: place });
+        lookups.insert(name.clone(), Lookup { last: Arc::clone(&last), _permit: place });
         Ok(last)
     }
 
     async fn outside_answer(
         self,
-        Question { name, needs_fresh, owner, .. }: Question,
+        LookupRequest { name, needs_fresh, owner, .. }: LookupRequest,
         last: LastAttempt,
-    ) -> Result<Answer, String> {
+    ) -> Result<LookupAnswer, String> {
         let asked_at = Instant::now();
         let mut last = last.lock().await;
         match last.clone() {
             Some(Attempt { began, result }) if began >= asked_at || !needs_fresh && matches!(result, Ok(Some(_))) => {
-                return result.map(|found| Answer { found, is_fresh: began >= asked_at });
+                return result.map(|found| LookupAnswer { found, is_fresh: began >= asked_at });
             }
             Some(Attempt { result: Err(reason), .. }) => return Err(reason),
             Some(Attempt { began, .. }) => sleep_until(began + ASK_INTERVAL).await,
@@ -200,14 +200,18 @@ impl<'a> SchemaCalls<'a> {
         let began = Instant::now();
         let result = self.load_outside(&name, owner).await;
         if let Ok(found) = &result {
-            self.node.schemas.known.lock().insert(name, found.clone(), began, Offset::ZERO);
+            self.node.schemas.cache.lock().insert(name, found.clone(), began, Offset::ZERO);
         }
         // After a failure, the next try waits from its end.
         *last = Some(Attempt { began: if result.is_ok() { began } else { Instant::now() }, result: result.clone() });
-        result.map(|found| Answer { found, is_fresh: true })
+        result.map(|found| LookupAnswer { found, is_fresh: true })
     }
 
-    async fn load_outside(self, name: &SchemaName, owner: Option<Owner>) -> Result<Option<Arc<Found>>, String> {
+    async fn load_outside(
+        self,
+        name: &SchemaName,
+        owner: Option<Owner>,
+    ) -> Result<Option<Arc<ResolvedSchema>>, String> {
         let Some(registered) = self.ask_outside(name, owner.as_ref()).await? else { return Ok(None) };
         let is_compiled = self.node.schemas.compiled.lock().get(registered.id);
         let mut bundle = Ok(Bundle::new(registered.definition.clone()));
@@ -234,7 +238,7 @@ impl SchemaState {
         view: &View,
         name: &SchemaName,
         owner: Option<&Owner>,
-    ) -> Result<Option<Arc<Found>>, RegistryError> {
+    ) -> Result<Option<Arc<ResolvedSchema>>, RegistryError> {
         let registered = match view.registered(name) {
             Ok(registered) => registered,
             Err(error) if error.code == Code::Unavailable => return Err(error),
@@ -243,7 +247,7 @@ impl SchemaState {
         let deleted_in = view.uses(registered.id, true).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
         let found =
             self.with_compiled(registered, |definition| view.bundle(definition).map_err(|error| error.text), owner)?;
-        Ok(Some(Arc::new(Found { deleted_in, ..found })))
+        Ok(Some(Arc::new(ResolvedSchema { deleted_in, ..found })))
     }
 
     /// Compiles the schema, unless that was done before. Fails if its user has no memory for it.
@@ -252,7 +256,7 @@ impl SchemaState {
         RegisteredSchema { id, mut versions, definition, .. }: RegisteredSchema,
         bundle_of: impl FnOnce(&SchemaDefinition) -> Result<Bundle, String>,
         owner: Option<&Owner>,
-    ) -> Result<Found, RegistryError> {
+    ) -> Result<ResolvedSchema, RegistryError> {
         let compile = || Schema::compile(&bundle_of(&definition)?).map_err(|invalid| RegistryError::from(invalid).text);
         let known = self.compiled.lock().get(id);
         let mut schema = known.map_or_else(|| compile().map(Arc::new), Ok);
@@ -261,7 +265,7 @@ impl SchemaState {
                 self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::NotPermitted.because(full))?;
         }
         versions.sort();
-        Ok(Found { id, versions, deleted_in: Vec::new(), schema })
+        Ok(ResolvedSchema { id, versions, deleted_in: Vec::new(), schema })
     }
 }
 

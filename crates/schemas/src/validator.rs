@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use liftbridge_types::{PartSettings, SchemaCheck, SchemaName, SchemaType, SubjectVersion};
 
-use crate::finding::{Answer, Find, Found, Stop};
 use crate::framing::Part;
 use crate::language::RecordType;
-use crate::misfit::Misfit;
+use crate::lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
+use crate::mismatch::Mismatch;
 use crate::schema::Schema;
 
 /// How many versions before the latest one a Protobuf value without an id may have.
@@ -52,13 +52,13 @@ impl PartRule {
     /// The latest version, for bytes without an id.
     ///
     /// # Errors
-    /// See [`Stop`].
-    pub fn latest(&self, answers: &dyn Find) -> Result<Arc<Found>, Stop> {
-        let refused = |reason: &str| Err(Stop::Misfit(format!("the check `plain` cannot work {reason}")));
+    /// See [`ValidateError`].
+    pub fn latest(&self, answers: &dyn SchemaLookup) -> Result<Arc<ResolvedSchema>, ValidateError> {
+        let refused = |reason: &str| Err(ValidateError::Mismatch(format!("the check `plain` cannot work {reason}")));
         if self.names_record() {
             return refused("with `@` in the subject: a message without an id does not name its record");
         }
-        let found = Found::named(&SchemaName::Latest(self.subject("")), answers)?;
+        let found = ResolvedSchema::named(&SchemaName::Latest(self.subject("")), answers)?;
         match found.compiled()?.schema_type() {
             SchemaType::Avro => refused("with Avro, because wrong bytes often fit by chance: use `full`"),
             _ => Ok(found),
@@ -69,52 +69,52 @@ impl PartRule {
     /// version, so earlier ones get their turns.
     pub(crate) fn with_versions<T>(
         &self,
-        latest: &Found,
-        answers: &dyn Find,
-        read: impl Fn(i32, &Schema, RecordType) -> Result<T, Misfit>,
-    ) -> Result<T, Stop> {
+        latest: &ResolvedSchema,
+        answers: &dyn SchemaLookup,
+        read: impl Fn(i32, &Schema, RecordType) -> Result<T, Mismatch>,
+    ) -> Result<T, ValidateError> {
         let attempt = |id, schema: &Schema| read(id, schema, schema.record_named(None)?);
-        let misfit = match attempt(latest.id, latest.compiled()?) {
+        let mismatch = match attempt(latest.id, latest.compiled()?) {
             Ok(result) => return Ok(result),
-            Err(misfit) => misfit,
+            Err(mismatch) => mismatch,
         };
         let subject = self.subject("");
         let is_protobuf = latest.compiled()?.schema_type() == SchemaType::Protobuf;
         let newest = latest.version_in(&subject).filter(|_| is_protobuf).map_or(0, |it| it.version);
         for version in (newest.saturating_sub(EARLIER_VERSIONS_MAX).max(1)..newest).rev() {
             let name = SchemaName::Version(SubjectVersion::new(&*subject, version));
-            let found = answers.find(&name).ok_or(Stop::Needs(name))?.found;
+            let found = answers.find(&name).ok_or(ValidateError::NeedsLookup(name))?.found;
             let same_kind = |it: &&Arc<Schema>| it.schema_type() == SchemaType::Protobuf;
             if let Some(result) = found.and_then(|it| attempt(it.id, it.schema.as_ref().ok().filter(same_kind)?).ok()) {
                 return Ok(result);
             }
         }
-        Err(self.refusal(&misfit, latest, &subject))
+        Err(self.refusal(&mismatch, latest, &subject))
     }
 
-    fn refusal(&self, misfit: &Misfit, found: &Found, subject: &str) -> Stop {
+    fn refusal(&self, mismatch: &Mismatch, found: &ResolvedSchema, subject: &str) -> ValidateError {
         let before = if self.what == "key" { "the key: " } else { "" };
-        Stop::Misfit(misfit.under(format_args!("{before}{}", found.label(subject))))
+        ValidateError::Mismatch(mismatch.under(format_args!("{before}{}", found.label(subject))))
     }
 }
 
 /// Applies a rule to some messages in a row. It remembers the last schema, so it should not live long.
 #[derive(Debug)]
-pub struct Judge {
+pub struct Validator {
     rule: Arc<PartRule>,
     last: Option<Accepted>,
     /// Whether it leaves out the parts whose check can take long.
-    is_hurried: bool,
+    is_cheap_only: bool,
 }
 
-/// What a judge has done with a part that it does not refuse.
+/// What a validator has done with a part that it does not refuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Judged {
+pub enum Validation {
     /// The part may be stored.
     Passed,
-    /// A hurried judge has not read it, because even a short one can take long with its schema.
-    LeftOut,
+    /// A cheap-only validator has not read it, because even a short one can take long with its schema.
+    Deferred,
 }
 
 /// A schema that the subject has.
@@ -122,31 +122,31 @@ pub enum Judged {
 struct Accepted {
     /// `None` for a part without an id.
     name: Option<SchemaName>,
-    found: Arc<Found>,
+    found: Arc<ResolvedSchema>,
     record: RecordType,
 }
 
-impl Judge {
+impl Validator {
     /// It knows no schema yet.
     pub fn new(rule: Arc<PartRule>) -> Self {
-        Self { rule, last: None, is_hurried: false }
+        Self { rule, last: None, is_cheap_only: false }
     }
 
-    /// A judge for a thread that must not be held up.
-    pub fn hurried(rule: Arc<PartRule>) -> Self {
-        Self { is_hurried: true, ..Self::new(rule) }
+    /// A validator for a thread that must not be held up.
+    pub fn cheap_only(rule: Arc<PartRule>) -> Self {
+        Self { is_cheap_only: true, ..Self::new(rule) }
     }
 
     /// Checks one part.
     ///
     /// # Errors
-    /// See [`Stop`].
+    /// See [`ValidateError`].
     #[inline]
-    pub fn judge(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<Judged, Stop> {
+    pub fn validate(&mut self, part: Part<'_>, answers: &dyn SchemaLookup) -> Result<Validation, ValidateError> {
         if self.rule.check == SchemaCheck::Plain {
-            return self.judge_plain(part, answers);
+            return self.validate_plain(part, answers);
         }
-        let Self { rule, last, is_hurried } = self;
+        let Self { rule, last, is_cheap_only } = self;
         let framed = part.framed().ok_or_else(|| {
             let flag = if rule.what == "key" { "--schema-key-check" } else { "--schema-check" };
             part.unnamed(rule.what, &format!(": use a serializer, or `{flag} plain`"))
@@ -154,63 +154,64 @@ impl Judge {
         let known = last.take().filter(|last| last.name.as_ref() == Some(&framed.name));
         let (found, known_record) = match known {
             Some(Accepted { found, record, .. }) => (found, Some(record)),
-            None => (Found::named(&framed.name, answers)?, None),
+            None => (ResolvedSchema::named(&framed.name, answers)?, None),
         };
         let (record, data) = match &found.schema {
             Ok(schema) => framed.open(schema).map_err(|it| rule.refusal(&it, &found, &rule.subject("")))?,
             Err(_) if !rule.reads_all() && !rule.names_record() => (RecordType(0), &[][..]),
-            Err(_) => return found.compiled().map(|_| Judged::Passed),
+            Err(_) => return found.compiled().map(|_| Validation::Passed),
         };
-        let subject = |found: &Found| rule.subject(found.schema.as_ref().map_or("", |it| it.record_name(record)));
+        let subject =
+            |found: &ResolvedSchema| rule.subject(found.schema.as_ref().map_or("", |it| it.record_name(record)));
         if known_record != Some(record) {
             check_subject(&framed.name, &subject(&found), answers)?;
         }
         let Accepted { found, .. } = last.insert(Accepted { name: Some(framed.name), found, record });
         if !rule.reads_all() {
-            return Ok(Judged::Passed);
+            return Ok(Validation::Passed);
         }
         let schema = found.compiled()?;
-        if *is_hurried && schema.is_costly {
-            return Ok(Judged::LeftOut);
+        if *is_cheap_only && schema.is_costly {
+            return Ok(Validation::Deferred);
         }
         schema.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))?;
-        Ok(Judged::Passed)
+        Ok(Validation::Passed)
     }
 
-    fn judge_plain(&mut self, part: Part<'_>, answers: &dyn Find) -> Result<Judged, Stop> {
+    fn validate_plain(&mut self, part: Part<'_>, answers: &dyn SchemaLookup) -> Result<Validation, ValidateError> {
         if part.header.is_some() {
             // Readers would decode it by that schema.
-            return Err(Stop::Misfit(format!(
+            return Err(ValidateError::Mismatch(format!(
                 "a header names a schema of the {}: use the check `full`",
                 self.rule.what
             )));
         }
         let latest = self.last.take().map_or_else(|| self.rule.latest(answers), |last| Ok(last.found))?;
         let Accepted { found, .. } = self.last.insert(Accepted { name: None, found: latest, record: RecordType(0) });
-        if self.is_hurried && found.compiled()?.is_costly {
-            return Ok(Judged::LeftOut);
+        if self.is_cheap_only && found.compiled()?.is_costly {
+            return Ok(Validation::Deferred);
         }
         let verdict = self.rule.with_versions(found, answers, |_, schema, record| schema.check(record, part.bytes));
-        let verdict = verdict.map(|()| Judged::Passed);
-        let Err(Stop::Misfit(_)) = verdict else { return verdict };
+        let verdict = verdict.map(|()| Validation::Passed);
+        let Err(ValidateError::Mismatch(_)) = verdict else { return verdict };
         // The client may just have registered the version that it fits.
         let name = SchemaName::Latest(self.rule.subject(""));
         match answers.find(&name) {
-            Some(Answer { found: Some(now), is_fresh: true }) if now.id == found.id => verdict,
-            Some(Answer { is_fresh: true, .. }) => {
+            Some(LookupAnswer { found: Some(now), is_fresh: true }) if now.id == found.id => verdict,
+            Some(LookupAnswer { is_fresh: true, .. }) => {
                 self.last = None;
-                self.judge_plain(part, answers)
+                self.validate_plain(part, answers)
             }
-            _ => Err(Stop::Needs(name)),
+            _ => Err(ValidateError::NeedsLookup(name)),
         }
     }
 }
 
-fn check_subject(name: &SchemaName, subject: &str, answers: &dyn Find) -> Result<(), Stop> {
+fn check_subject(name: &SchemaName, subject: &str, answers: &dyn SchemaLookup) -> Result<(), ValidateError> {
     match answers.find(name) {
         Some(answer) if answer.found.as_ref().is_some_and(|found| found.version_in(subject).is_some()) => Ok(()),
-        Some(answer) if answer.is_fresh => Err(Stop::Misfit(format!("{name} is no version of `{subject}`"))),
-        _ => Err(Stop::Needs(name.clone())),
+        Some(answer) if answer.is_fresh => Err(ValidateError::Mismatch(format!("{name} is no version of `{subject}`"))),
+        _ => Err(ValidateError::NeedsLookup(name.clone())),
     }
 }
 
@@ -222,15 +223,18 @@ mod tests {
     use crate::testing::schema;
 
     /// A registry with one schema, which answers to every name.
-    impl Find for Answer {
-        fn find(&self, _name: &SchemaName) -> Option<Answer> {
+    impl SchemaLookup for LookupAnswer {
+        fn find(&self, _name: &SchemaName) -> Option<LookupAnswer> {
             Some(self.clone())
         }
     }
 
-    fn answer(id: i32, language: SchemaType, text: &str, is_fresh: bool) -> Answer {
+    fn answer(id: i32, language: SchemaType, text: &str, is_fresh: bool) -> LookupAnswer {
         let (versions, schema) = (vec![SubjectVersion::new("s-value", 1)], Ok(Arc::new(schema(language, text))));
-        Answer { found: Some(Arc::new(Found { id, versions, deleted_in: Vec::new(), schema })), is_fresh }
+        LookupAnswer {
+            found: Some(Arc::new(ResolvedSchema { id, versions, deleted_in: Vec::new(), schema })),
+            is_fresh,
+        }
     }
 
     fn rule(check: &str) -> Arc<PartRule> {
@@ -240,23 +244,29 @@ mod tests {
 
     #[test]
     fn plain_refuses_only_by_a_fresh_latest_version() {
-        let (mut judge, part) = (Judge::new(rule("plain")), Part { bytes: b"1", header: None });
+        let (mut validator, part) = (Validator::new(rule("plain")), Part { bytes: b"1", header: None });
         let old = |is_fresh| answer(1, SchemaType::Json, "{'type':'string'}", is_fresh);
-        assert_eq!(judge.judge(part, &old(false)), Err(Stop::Needs(SchemaName::Latest("s-value".to_owned()))));
-        assert!(matches!(judge.judge(part, &old(true)), Err(Stop::Misfit(_))));
+        assert_eq!(
+            validator.validate(part, &old(false)),
+            Err(ValidateError::NeedsLookup(SchemaName::Latest("s-value".to_owned())))
+        );
+        assert!(matches!(validator.validate(part, &old(true)), Err(ValidateError::Mismatch(_))));
         let new = answer(2, SchemaType::Json, "{}", true);
-        assert_eq!(judge.judge(part, &new), Ok(Judged::Passed));
-        assert!(matches!(judge.judge(Part { header: Some(b"x"), ..part }, &new), Err(Stop::Misfit(_))));
+        assert_eq!(validator.validate(part, &new), Ok(Validation::Passed));
+        assert!(matches!(
+            validator.validate(Part { header: Some(b"x"), ..part }, &new),
+            Err(ValidateError::Mismatch(_))
+        ));
     }
 
     #[test]
-    fn a_hurried_judge_leaves_out_a_schema_whose_items_take_no_bytes() {
-        for (items, judged) in [("null", Some(Judged::LeftOut)), ("int", None)] {
+    fn a_cheap_only_validator_defers_a_schema_whose_items_take_no_bytes() {
+        for (items, validation) in [("null", Some(Validation::Deferred)), ("int", None)] {
             let found = answer(1, SchemaType::Avro, &format!("{{'type':'array','items':'{items}'}}"), true);
-            let (mut judge, part) =
-                (Judge::hurried(rule("full")), Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None });
-            assert_eq!(judge.judge(part, &found).ok(), judged);
-            assert!(Judge::new(rule("full")).judge(part, &found).is_err());
+            let (mut validator, part) =
+                (Validator::cheap_only(rule("full")), Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None });
+            assert_eq!(validator.validate(part, &found).ok(), validation);
+            assert!(Validator::new(rule("full")).validate(part, &found).is_err());
         }
     }
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Publish, PublishReply, Publisher, Shutdown};
-use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
-use liftbridge_nats::{AttachedServers, Intake as _, Network, Published, Sender, SubjectIntake};
+use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
+use liftbridge_nats::{AttachedServers, MessageSink as _, Network, Published, Sender, SubjectSink};
 use liftbridge_types::{AckPolicy, Message};
 use tokio::runtime::Runtime;
 
@@ -50,19 +50,19 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 
 async fn by_subject(broker: Broker, time: Duration) -> Result<f64, Failure> {
     let attached_servers = Arc::new(AttachedServers::new(&broker, Arc::new(NullNetwork), "bench", None));
-    let mut intake = SubjectIntake::new(broker.clone(), Arc::new(NullNetwork), attached_servers, Arc::default());
-    let arrival = Arrival { protocol: Protocol::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
+    let mut sink = SubjectSink::new(broker.clone(), Arc::new(NullNetwork), attached_servers, Arc::default());
+    let arrival = ConnectionInfo { protocol: Protocol::Nats, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) };
     let caller = Gate::in_front_of(&broker).visit(arrival).caller(None, None).await?;
     let mut sender = Sender::new(&caller, Arc::default());
     let (start, mut count) = (Instant::now(), 0);
     while start.elapsed() < time {
         for _ in 0..BURST {
             let published = Published { subject: STREAM, reply: None, headers: None, payload: VALUE };
-            if let Ok(Some(waiting)) = intake.take(&mut sender, published) {
+            if let Ok(Some(waiting)) = sink.take(&mut sender, published) {
                 waiting.await;
             }
         }
-        if let Some(waiting) = intake.hand_over() {
+        if let Some(waiting) = sink.hand_over() {
             waiting.await;
         }
         count += BURST as u64;

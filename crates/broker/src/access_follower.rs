@@ -56,22 +56,22 @@ pub struct AccessStatus {
 
 /// Passes each new state on to the follower.
 #[derive(Default)]
-pub(crate) struct AccessNews {
+pub(crate) struct AccessNotifier {
     /// The follower, and the revision that it has. The lock keeps the states in their order.
     pub(crate) follower: Mutex<Option<(Weak<dyn AccessFollower>, u64)>>,
     /// The version that the follower has.
     pub(crate) version: watch::Sender<u64>,
 }
 
-impl AccessNews {
+impl AccessNotifier {
     /// `None` while the server starts.
     pub(crate) fn follower(&self) -> Option<Arc<dyn AccessFollower>> {
         self.follower.lock().as_ref().and_then(|(follower, _)| follower.upgrade())
     }
 }
 
-impl fmt::Debug for AccessNews {
+impl fmt::Debug for AccessNotifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AccessNews").field("version", &*self.version.borrow()).finish_non_exhaustive()
+        f.debug_struct("AccessNotifier").field("version", &*self.version.borrow()).finish_non_exhaustive()
     }
 }

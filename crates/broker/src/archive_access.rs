@@ -85,7 +85,7 @@ pub(crate) enum Task {
 
 /// The partitions led here, at the last measurement.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Backlog {
+pub(crate) struct UploadBacklog {
     pub(crate) stored_bytes: u64,
     /// The partitions with bytes that wait for their upload, the largest first.
     pub(crate) waiting: Vec<(u64, StreamName, PartitionId)>,
@@ -97,7 +97,7 @@ pub(crate) struct Backlog {
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess {
     pub(crate) config: ArchiveConfig,
-    pub(crate) backlog: Mutex<Backlog>,
+    pub(crate) backlog: Mutex<UploadBacklog>,
     archives: Archives,
     metadata: Metadata,
     clock: Arc<dyn Clock>,

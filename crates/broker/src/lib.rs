@@ -8,7 +8,7 @@
 //! | module | job |
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
-//! | `peers`, `audience`, `link_service` | the ports to other servers, to subscribers that are not streams, and to links |
+//! | `peers`, `external_subscribers`, `link_service` | the ports to other servers, to NATS, and to links |
 //! | `cluster` | agreement on the metadata, and this server's role in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
@@ -37,7 +37,6 @@ mod access_follower;
 mod admin;
 mod archive;
 mod archive_access;
-mod audience;
 mod broker;
 mod changes;
 mod cluster;
@@ -46,6 +45,7 @@ mod config;
 mod coordinators;
 mod directories;
 mod errors;
+mod external_subscribers;
 mod follow;
 mod group_state;
 mod histories;
@@ -87,7 +87,6 @@ pub use archive::{
     RestoredStream,
 };
 pub use archive_access::ArchiveConfig;
-pub use audience::{AckInbox, Announced, Audience, InboxAcks};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, OwnStreamCalls,
     PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
@@ -100,6 +99,7 @@ pub use errors::{
     ElectLeaderError, EmptyError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
     OpenProducerError, PreferLeaderError, RemoveMemberError, StartError, TrimError,
 };
+pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
 pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
@@ -133,8 +133,8 @@ pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};
 pub use publish::{
-    BatchPublisher, DescribedProducers, Listener, ListenerPublisher, Listeners, PublishedBatch, Publisher,
-    SubjectOutcome, SubjectPublisher, SubjectRefusal, SubjectReply, Waiting,
+    BatchPublisher, DescribedProducers, DirectPublisher, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher,
+    SubjectRefusal, SubjectReply, SubjectSubscriber, SubjectSubscribers, Waiting,
 };
 pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, GiveQueue, PutQueue,

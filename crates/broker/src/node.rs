@@ -18,11 +18,11 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::access_follower::AccessNews;
-use crate::audience::Audience;
+use crate::access_follower::AccessNotifier;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::coordinators::Coordinators;
+use crate::external_subscribers::ExternalSubscribers;
 use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::link_service::LinkService;
@@ -54,7 +54,7 @@ pub(crate) struct Node {
     /// For spawning tasks from threads outside the runtime, such as the log workers, which also send answers.
     pub(crate) runtime: Handle,
     /// Subscribers outside this cluster's streams, such as those of a NATS network; unset if there are none.
-    pub(crate) audience: OnceLock<Arc<dyn Audience>>,
+    pub(crate) external: OnceLock<Arc<dyn ExternalSubscribers>>,
     pub(crate) coordinators: Coordinators,
     pub(crate) group_timeouts: GroupTimeouts,
     /// The state of the consumer groups that this broker coordinates.
@@ -68,7 +68,7 @@ pub(crate) struct Node {
     pub(crate) schemas: crate::schema_state::SchemaState,
     /// The links to other clusters, once they run.
     pub(crate) links: OnceLock<Weak<dyn LinkService>>,
-    pub(crate) access: AccessNews,
+    pub(crate) access: AccessNotifier,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
     /// The settings for its reports; unset in tests and in the simulator.

@@ -1,17 +1,16 @@
 //! The way of a message from a publish request, or from a subject, to the partitions that store it.
 //!
 //! A request begins in `publish_one`, a pipelined one in `publisher`, a client's batch in `batch_publisher`. Single
-//! messages travel in a `burst`; `bursts` has one for each partition of a subject. All of them pass the `entrance` of
+//! messages travel in a `burst`; `bursts` has one for each partition of a subject. All of them pass the `admission` of
 //! their partition, or go to its leader by `forwarding`. The partition stores them in its `write/perform.rs`.
 
+mod admission;
 mod batch_publisher;
 mod burst;
 mod bursts;
-mod entrance;
 mod forwarding;
 mod joining;
 mod late_relay;
-mod listeners;
 mod parking;
 mod producer_ids;
 mod producers;
@@ -22,14 +21,15 @@ mod sent_stamp;
 mod stamp_check;
 mod subject_publisher;
 mod subject_reply;
+mod subject_subscribers;
 
 pub use batch_publisher::{BatchPublisher, PublishedBatch};
 pub(crate) use burst::Burst;
 pub(crate) use joining::producer_of;
-pub use listeners::{Listener, ListenerPublisher, Listeners};
 pub(crate) use producer_ids::new_unnamed_id;
 pub use producers::DescribedProducers;
 pub(crate) use producers::PRODUCER_NAMES;
 pub use publisher::{Publisher, Waiting};
 pub use subject_publisher::SubjectPublisher;
 pub use subject_reply::{SubjectOutcome, SubjectRefusal, SubjectReply};
+pub use subject_subscribers::{DirectPublisher, SubjectSubscriber, SubjectSubscribers};

@@ -117,7 +117,7 @@ pub struct MoveReplicas {
     /// Which replicas to move.
     pub change: ReplicaChange,
     /// Whether to report only what would change.
-    pub is_trial: bool,
+    pub is_dry_run: bool,
 }
 
 /// The replicas to move. Ids may be any text. An id that no server can have is simply not found.

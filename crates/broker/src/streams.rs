@@ -4,7 +4,6 @@ pub(crate) mod forwarding_queue;
 mod in_sync_minimum;
 mod inflow;
 mod internal;
-mod listener_news;
 mod local_replicas;
 mod local_streams;
 mod relay_queue;
@@ -12,6 +11,7 @@ mod replicate;
 mod resume_flag;
 mod schema_rules;
 mod subjects;
+mod subscriber_changes;
 mod target;
 
 pub(crate) use forwarding_queue::Forwarding;
@@ -21,11 +21,11 @@ pub(crate) use internal::definition_of;
 pub(crate) use liftbridge_types::internal_streams::{
     ACTIVITY, AUDIT, CURSORS, GROUPS_OF_KAFKA, InternalStream, QUEUES, TRANSACTIONS, is_reserved, was_free,
 };
-pub(crate) use listener_news::ListenerNews;
 pub(crate) use local_replicas::{LocalReplicas, replica_assignment};
-pub(crate) use local_streams::{Entering, LocalPartition, LocalStream, LocalStreams, Purpose, ReplicaAssignment};
+pub(crate) use local_streams::{LocalPartition, LocalStream, LocalStreams, PublishGuard, Purpose, ReplicaAssignment};
 pub(crate) use relay_queue::{LateRelay, Stored};
 pub(crate) use resume_flag::ResumeAll;
 pub(crate) use schema_rules::{CheckResult, SchemaRules};
 pub(crate) use subjects::{Attachment, Served, Subjects};
+pub(crate) use subscriber_changes::SubscriberChanges;
 pub(crate) use target::Target;

@@ -9,20 +9,20 @@ use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::AgreedStream;
 
 use crate::gate::Shared;
-use crate::listening::{Listening, common, has_wildcard};
 use crate::needs::Need;
+use crate::partition_subjects::{PartitionSubjects, common, has_wildcard};
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 
 /// A subject on which a client lacks [`Action::AttachSubject`].
 #[derive(Debug)]
-pub(crate) struct Lack {
+pub(crate) struct MissingRight {
     subject: String,
     /// The subject that another stream listens on, if that is the reason.
     shared: Option<String>,
 }
 
-impl Lack {
+impl MissingRight {
     pub(crate) fn need(&self) -> Need<'_> {
         attach(&self.subject)
     }
@@ -46,19 +46,20 @@ impl Shared {
     }
 
     /// The first right that the client lacks for these partitions, besides that on the stream's own subject.
-    pub(crate) fn lack_for(&self, permissions: &Permissions, new: &Listening<'_>) -> Option<Lack> {
+    pub(crate) fn lack_for(&self, permissions: &Permissions, new: &PartitionSubjects<'_>) -> Option<MissingRight> {
         let denied = new.further().map(|it| new.subject_of(it)).find(|subject| permissions.denies(attach(subject)));
-        denied.map(|subject| Lack { subject, shared: None }).or_else(|| {
+        denied.map(|subject| MissingRight { subject, shared: None }).or_else(|| {
             let streams = self.listening_streams();
-            let others = Vec::from_iter(streams.iter().map(|stream| Listening::of(stream)));
+            let others = Vec::from_iter(streams.iter().map(|stream| PartitionSubjects::of(stream)));
             lack_beside(&others, new, |subject| permissions.allows(attach(subject)))
         })
     }
 
     /// What an operator should know about a new stream on the subject of another stream's further partition.
-    pub(crate) fn sharing_warning(&self, new: &Listening<'_>) -> Option<String> {
+    pub(crate) fn sharing_warning(&self, new: &PartitionSubjects<'_>) -> Option<String> {
         let streams = self.listening_streams();
-        let other = streams.iter().map(|stream| Listening::of(stream)).find(|other| joins_further(new, other))?;
+        let other =
+            streams.iter().map(|stream| PartitionSubjects::of(stream)).find(|other| joins_further(new, other))?;
         Some(format!(
             "the stream `{}` shares its subject `{}` with a partition of `{}`: each gets the other's messages",
             new.stream, new.subject, other.stream
@@ -66,9 +67,13 @@ impl Shared {
     }
 }
 
-fn lack_beside(others: &[Listening<'_>], new: &Listening<'_>, may_attach: impl Fn(&str) -> bool) -> Option<Lack> {
+fn lack_beside(
+    others: &[PartitionSubjects<'_>],
+    new: &PartitionSubjects<'_>,
+    may_attach: impl Fn(&str) -> bool,
+) -> Option<MissingRight> {
     // Many clients create their stream at each start, and expect to hear that it exists.
-    let is_same = |it: &&Listening<'_>| it.stream == new.stream && it.subject == new.subject;
+    let is_same = |it: &&PartitionSubjects<'_>| it.stream == new.stream && it.subject == new.subject;
     if others.iter().find(is_same).is_some_and(|it| it.partitions.end >= new.partitions.end) {
         return None;
     }
@@ -79,7 +84,7 @@ fn lack_beside(others: &[Listening<'_>], new: &Listening<'_>, may_attach: impl F
     for other in others.iter().filter(|other| other.stream != new.stream) {
         // Those who may read or write the other stream could do the same with the new one.
         if joins_further(new, other) && !may_attach(other.subject) {
-            return Some(Lack { subject: other.subject.to_owned(), shared: Some(new.subject.to_owned()) });
+            return Some(MissingRight { subject: other.subject.to_owned(), shared: Some(new.subject.to_owned()) });
         }
         if common(new.subject, other.subject).is_none() {
             share(new.further_on(other.subject));
@@ -91,12 +96,12 @@ fn lack_beside(others: &[Listening<'_>], new: &Listening<'_>, may_attach: impl F
     }
     let shared = new.further().filter(|partition| is_shared[*partition as usize]);
     let subject = shared.map(|partition| new.subject_of(partition)).find(|subject| !may_attach(subject))?;
-    Some(Lack { shared: Some(subject.clone()), subject })
+    Some(MissingRight { shared: Some(subject.clone()), subject })
 }
 
 /// Whether `new` is a stream whose publishes would reach a further partition of `other`. A stream on a pattern passes
 /// nothing on, and its creator has the right for all that it gets.
-fn joins_further(new: &Listening<'_>, other: &Listening<'_>) -> bool {
+fn joins_further(new: &PartitionSubjects<'_>, other: &PartitionSubjects<'_>) -> bool {
     let is_new_stream = new.partitions.start == 0 && new.stream != other.stream;
     is_new_stream && !has_wildcard(new.subject) && !other.further_on(new.subject).is_empty()
 }
@@ -110,7 +115,8 @@ mod tests {
     /// `other` is a subject and its number of partitions. The client may attach streams only to `rights`.
     #[track_caller]
     fn check(other: (&str, u32), new: (&str, Range<u32>), rights: &[&str], lacking: Option<&str>) {
-        let (others, new) = ([Listening::new("other", other.0, 0..other.1)], Listening::new("new", new.0, new.1));
+        let (others, new) =
+            ([PartitionSubjects::new("other", other.0, 0..other.1)], PartitionSubjects::new("new", new.0, new.1));
         let lack = lack_beside(&others, &new, |subject| rights.contains(&subject));
         assert_eq!(lack.map(|it| it.subject).as_deref(), lacking);
     }
@@ -145,7 +151,7 @@ mod tests {
 
     #[test]
     fn creating_a_stream_again_needs_no_further_right() {
-        let others = [Listening::new("a", "a", 0..3), Listening::new("b", "a.1", 0..1)];
+        let others = [PartitionSubjects::new("a", "a", 0..3), PartitionSubjects::new("b", "a.1", 0..1)];
         assert!(others.iter().all(|again| lack_beside(&others, again, |it| it == again.subject).is_none()));
     }
 }

@@ -11,12 +11,12 @@ use liftbridge_audit::{Actor, Class, Counter, Event};
 use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Owner, Resource};
 use metrics::counter;
 
-use crate::arrival::Protocol;
 use crate::clock::now;
+use crate::connection_info::Protocol;
 use crate::gate::{Gate, Shared, View};
 use crate::logins::Login;
 use crate::metrics::DENIED;
-use crate::needs::{Governed, Need, shortened};
+use crate::needs::{Need, NeedsRights, shortened};
 use crate::permissions::{Permissions, forges_records};
 use crate::refusal::Refusal;
 
@@ -37,13 +37,13 @@ pub(crate) struct Client {
 
 /// The counters of a request that has passed. A call keeps them for further requests of the same kind.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RequestCounters {
     passed: Option<Counter>,
     /// Set if the request has passed only because the mode is `observe`.
     observed: Option<(Arc<AtomicU64>, metrics::Counter)>,
 }
 
-impl Tally {
+impl RequestCounters {
     #[inline]
     pub(crate) fn count(&self) {
         self.passed.as_ref().inspect(|passed| passed.add(1));
@@ -104,7 +104,7 @@ impl Caller {
     ///
     /// # Errors
     /// When the login has ended, or the client lacks a right.
-    pub fn admit<T: Governed>(&self, request: T) -> Result<Authorized<T>, Refusal> {
+    pub fn admit<T: NeedsRights>(&self, request: T) -> Result<Authorized<T>, Refusal> {
         self.decide(&self.permissions(), &request)?.count();
         Ok(Authorized::by_gate(request, self.owner()))
     }
@@ -121,7 +121,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::admit`].
-    pub fn confirm(&self, request: &impl Governed) -> Result<(), Refusal> {
+    pub fn confirm(&self, request: &impl NeedsRights) -> Result<(), Refusal> {
         self.decide(&self.permissions(), request).map(drop)
     }
 
@@ -165,7 +165,7 @@ impl Caller {
     }
 
     /// Resolves when the login has ended, or the client has lost a right of this request. A subscription then ends.
-    pub fn until_refused<T: Governed>(&self, request: &T) -> Pin<Box<dyn Future<Output = Refusal> + Send>> {
+    pub fn until_refused<T: NeedsRights>(&self, request: &T) -> Pin<Box<dyn Future<Output = Refusal> + Send>> {
         let by_file = self.permissions().view.file.is_some();
         let owned = |need: Need<'_>| (need.action, need.resource.kind, Box::<str>::from(need.resource.name));
         let needs: Vec<_> = request.needs(by_file).map(owned).collect();
@@ -235,7 +235,11 @@ impl Caller {
     }
 
     /// Decides a request. Records it if it is denied. If it passes, the caller counts it.
-    pub(crate) fn decide(&self, permissions: &Permissions, request: &impl Governed) -> Result<Tally, Refusal> {
+    pub(crate) fn decide(
+        &self,
+        permissions: &Permissions,
+        request: &impl NeedsRights,
+    ) -> Result<RequestCounters, Refusal> {
         self.check_login(permissions)?;
         let need = request.need();
         if forges_records(self.gate(), need) {
@@ -243,13 +247,16 @@ impl Caller {
         }
         let observed = if self.is_checked(permissions) { self.check_rights(permissions, request)? } else { None };
         let audit = self.gate().audit().filter(|audit| audit.records(Class::Data));
-        Ok(Tally { passed: audit.map(|audit| audit.counter(&self.0.actor, request.call(), need.resource)), observed })
+        Ok(RequestCounters {
+            passed: audit.map(|audit| audit.counter(&self.0.actor, request.call(), need.resource)),
+            observed,
+        })
     }
 
     fn check_rights(
         &self,
         permissions: &Permissions,
-        request: &impl Governed,
+        request: &impl NeedsRights,
     ) -> Result<Option<(Arc<AtomicU64>, metrics::Counter)>, Refusal> {
         let lacking = request.needs(permissions.view.file.is_some()).filter(|need| !permissions.allows(*need));
         let mut observed = None;
@@ -258,8 +265,11 @@ impl Caller {
             if permissions.view.mode == AccessMode::Enforce {
                 return Err(self.refuse(permissions, need));
             }
-            Tally { passed: None, observed: observed.replace(self.record_denial(permissions, need, "observed")) }
-                .count();
+            RequestCounters {
+                passed: None,
+                observed: observed.replace(self.record_denial(permissions, need, "observed")),
+            }
+            .count();
         }
         if let Some(lack) = request.attaches().and_then(|new| self.gate().lack_for(permissions, &new)) {
             if permissions.view.mode == AccessMode::Enforce {
@@ -267,13 +277,13 @@ impl Caller {
                 return Err(lack.explained(refusal));
             }
             let denial = self.record_denial(permissions, lack.need(), "observed");
-            Tally { passed: None, observed: observed.replace(denial) }.count();
+            RequestCounters { passed: None, observed: observed.replace(denial) }.count();
         }
         Ok(observed)
     }
 
     fn refuse(&self, permissions: &Permissions, need: Need<'_>) -> Refusal {
-        Tally { passed: None, observed: Some(self.record_denial(permissions, need, "denied")) }.count();
+        RequestCounters { passed: None, observed: Some(self.record_denial(permissions, need, "denied")) }.count();
         let name = need.resource.name;
         match self.identity().is_anonymous() && permissions.view.mode == AccessMode::Enforce {
             true => Refusal::NoCredentials,

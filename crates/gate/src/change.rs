@@ -7,7 +7,7 @@ use liftbridge_audit::{Class, Event};
 use liftbridge_auth::{Action, Authorized, Kind, Limit, Resource, Source};
 
 use crate::caller::Caller;
-use crate::needs::{Change, Governed, Need, shortened};
+use crate::needs::{Change, Need, NeedsRights, shortened};
 use crate::refusal::Refusal;
 
 /// How long the quota `changes` may delay a change before it refuses it.
@@ -66,7 +66,7 @@ impl Caller {
     }
 
     /// The local socket stays usable without an audit log, because a repair may need it.
-    pub(crate) fn admit_change(&self, request: &impl Governed) -> Result<(), Refusal> {
+    pub(crate) fn admit_change(&self, request: &impl NeedsRights) -> Result<(), Refusal> {
         // The record of the change stands for this decision, so it is not counted as `data`.
         self.decide(&self.permissions(), request)?.count_denial();
         if self.identity().source == Source::Local { Ok(()) } else { self.gate().check_audit() }

@@ -23,7 +23,7 @@ use crate::needs::to_read;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 use crate::resources::Pools;
-use crate::schema_ways::may_choose_subject;
+use crate::schema_bypasses::may_choose_subject;
 
 /// The gate of one server. Cheap to clone; all clones are the same gate.
 #[derive(Clone, Debug)]

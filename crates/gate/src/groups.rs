@@ -8,7 +8,7 @@ use liftbridge_broker::{Broker, CursorError, MoveKafkaGroup, SetCursor};
 use liftbridge_types::group_of_cursor;
 
 use crate::caller::Caller;
-use crate::needs::{Change, Governed, Need};
+use crate::needs::{Change, Need, NeedsRights};
 use crate::refusal::Refusal;
 
 /// How many cursors of a group are set at once.
@@ -78,7 +78,7 @@ impl GroupChange {
     }
 }
 
-impl Governed for ChangeKafkaGroup<'_> {
+impl NeedsRights for ChangeKafkaGroup<'_> {
     fn need(&self) -> Need<'_> {
         Need::on(self.change.action(), self.group)
     }
@@ -107,7 +107,7 @@ fn change_of(request: &MoveKafkaGroup) -> GroupChange {
 }
 
 /// The same rights as for Kafka's `OffsetCommit` and `OffsetDelete`.
-impl Governed for MoveKafkaGroup {
+impl NeedsRights for MoveKafkaGroup {
     fn need(&self) -> Need<'_> {
         Need::on(change_of(self).action(), &self.group)
     }
@@ -146,7 +146,7 @@ impl ResetCursors<'_> {
     }
 }
 
-impl Governed for ResetCursors<'_> {
+impl NeedsRights for ResetCursors<'_> {
     fn need(&self) -> Need<'_> {
         Need::on(Action::JoinConsumerGroup, self.group)
     }

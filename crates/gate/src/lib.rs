@@ -1,13 +1,12 @@
 //! What every request passes before the broker gets it: login, the access check, quotas and the audit log.
 //!
-//! A listener makes a [`Visitor`] of each connection. With a request's credentials the visitor gives a [`Caller`], and
+//! A listener makes a [`GateSession`] of each connection. With a request's credentials it gives a [`Caller`], and
 //! only a caller gives the `Authorized` request that the broker takes. A call with many messages keeps a [`Pass`],
 //! which remembers its last decision. The rules themselves are in `liftbridge-auth`. This crate adds the clock, the
 //! caches and the waiting, and knows no protocol.
 
 mod accounts;
 mod administration;
-mod arrival;
 mod attaching;
 mod audit_floods;
 mod audit_stream;
@@ -15,53 +14,54 @@ mod caller;
 mod change;
 mod clock;
 mod config;
+mod connection_info;
 mod credentials;
 mod denials;
 mod gate;
+mod gate_session;
 mod groups;
-mod listening;
 mod login;
 mod logins;
 mod meter;
 mod metrics;
 mod needs;
+mod partition_subjects;
 mod pass;
 mod permissions;
+mod queue_bypasses;
 mod queue_owners;
-mod queue_ways;
 mod queues;
 mod rechecks;
 mod refusal;
 mod remote_users;
 mod resources;
-mod schema_ways;
+mod schema_bypasses;
 mod schemas;
 mod sharing;
-mod subject_ways;
+mod subject_bypasses;
 #[cfg(test)]
 mod tests;
 mod transactions;
 mod upkeep;
 mod user_passwords;
-mod visitor;
 
 pub use accounts::{AppliedLimit, Slot};
 pub use administration::{AccessError, Changed, Explained};
-pub use arrival::{Arrival, Protocol, Transport};
 pub use caller::Caller;
 pub use config::GateConfig;
+pub use connection_info::{ConnectionInfo, Protocol, Transport};
 pub use credentials::Credentials;
 pub use denials::Denial;
 pub use gate::Gate;
+pub use gate_session::GateSession;
 pub use groups::{ChangeKafkaGroup, GroupChange, NewPosition};
-pub use listening::Listening;
 pub use login::{SaslStep, ScramRound, Token};
 pub use logins::Login;
 pub use meter::{Delay, Meter};
 pub use metrics::describe_metrics;
-pub use needs::{Change, ChangeLinks, Governed, Need, SetLogLevels};
+pub use needs::{Change, ChangeLinks, Need, NeedsRights, SetLogLevels};
+pub use partition_subjects::PartitionSubjects;
 pub use pass::Pass;
 pub use queues::{QueueRefusal, Taken};
 pub use refusal::{Refusal, RefusalKind};
 pub use resources::ListenerLimits;
-pub use visitor::Visitor;

@@ -1,4 +1,4 @@
-//! How a visitor logs in: by a password, by SASL or by a token. Each outcome is recorded.
+//! How a session logs in: by a password, by SASL or by a token. Each outcome is recorded.
 
 mod passwords;
 mod sasl;
@@ -13,11 +13,11 @@ pub use tokens::Token;
 
 use crate::credentials::Credentials;
 use crate::gate::Shared;
+use crate::gate_session::GateSession;
 use crate::logins::Login;
 use crate::metrics::LOGINS;
 use crate::needs::shortened;
 use crate::refusal::Refusal;
-use crate::visitor::Visitor;
 
 impl Shared {
     /// Why a login has ended, if it has.
@@ -40,7 +40,7 @@ impl Shared {
     }
 }
 
-impl Visitor {
+impl GateSession {
     /// Checks credentials, and records the outcome.
     ///
     /// # Errors

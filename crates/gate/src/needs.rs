@@ -10,7 +10,7 @@ use liftbridge_broker::{
 };
 use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor};
 
-use crate::listening::Listening;
+use crate::partition_subjects::PartitionSubjects;
 
 /// A right that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl<'a> Need<'a> {
 }
 
 /// A request that needs rights.
-pub trait Governed {
+pub trait NeedsRights {
     /// The right that the request is named after.
     fn need(&self) -> Need<'_>;
 
@@ -49,12 +49,12 @@ pub trait Governed {
     }
 
     /// The partitions that it attaches to subjects. The rights for these depend on the other streams.
-    fn attaches(&self) -> Option<Listening<'_>> {
+    fn attaches(&self) -> Option<PartitionSubjects<'_>> {
         None
     }
 }
 
-impl Governed for Need<'_> {
+impl NeedsRights for Need<'_> {
     fn need(&self) -> Need<'_> {
         *self
     }
@@ -62,7 +62,7 @@ impl Governed for Need<'_> {
 
 macro_rules! governed {
     ($($request:ty: $action:ident on |$it:ident| $name:expr;)*) => {$(
-        impl Governed for $request {
+        impl NeedsRights for $request {
             #[inline]
             fn need(&self) -> Need<'_> {
                 let $it = self;
@@ -99,13 +99,13 @@ governed! {
     ReportCoordinator: ReportConsumerGroupCoordinator on |it| it.group.as_str();
 }
 
-impl Governed for MoveReplicas {
+impl NeedsRights for MoveReplicas {
     fn need(&self) -> Need<'_> {
         self.stream().map_or(Need::on_cluster(Action::MoveReplicas), |stream| Need::on(Action::MoveReplicas, stream))
     }
 }
 
-impl Governed for CreateStream {
+impl NeedsRights for CreateStream {
     fn need(&self) -> Need<'_> {
         Need::on(Action::CreateStream, self.name.as_str())
     }
@@ -117,9 +117,9 @@ impl Governed for CreateStream {
         std::iter::once(self.need()).chain(configs.listens().then_some(attach)).chain(to_check_by(configs))
     }
 
-    fn attaches(&self) -> Option<Listening<'_>> {
+    fn attaches(&self) -> Option<PartitionSubjects<'_>> {
         let listens = self.overrides.topic_configs.listens();
-        listens.then(|| Listening::new(self.name.as_str(), self.subject.as_str(), 0..self.partitions))
+        listens.then(|| PartitionSubjects::new(self.name.as_str(), self.subject.as_str(), 0..self.partitions))
     }
 }
 
@@ -140,7 +140,7 @@ fn to_check_by(configs: &TopicConfigs) -> impl Iterator<Item = Need<'_>> {
     named.filter(|(_, subject)| !["", "%-value", "%-key", "%-@", "@"].contains(subject)).map(|(_, it)| to_read(it))
 }
 
-impl Governed for AlterStream {
+impl NeedsRights for AlterStream {
     fn need(&self) -> Need<'_> {
         Need::on(Action::AlterStream, &self.name)
     }
@@ -150,18 +150,18 @@ impl Governed for AlterStream {
     }
 }
 
-impl Governed for AddPartitions {
+impl NeedsRights for AddPartitions {
     fn need(&self) -> Need<'_> {
         Need::on(Action::AlterStream, &self.name)
     }
 
-    fn attaches(&self) -> Option<Listening<'_>> {
+    fn attaches(&self) -> Option<PartitionSubjects<'_>> {
         let (subject, present) = self.listening.as_ref()?;
-        Some(Listening::new(&self.name, subject.as_str(), *present..self.partitions))
+        Some(PartitionSubjects::new(&self.name, subject.as_str(), *present..self.partitions))
     }
 }
 
-impl Governed for Subscribe {
+impl NeedsRights for Subscribe {
     fn need(&self) -> Need<'_> {
         Need::on(Action::Subscribe, &self.stream)
     }
@@ -173,7 +173,7 @@ impl Governed for Subscribe {
     }
 }
 
-impl Governed for JoinGroup {
+impl NeedsRights for JoinGroup {
     fn need(&self) -> Need<'_> {
         Need::on(Action::JoinConsumerGroup, self.group.as_str())
     }
@@ -193,7 +193,7 @@ pub struct SetLogLevels<'a> {
     pub seconds: u64,
 }
 
-impl Governed for SetLogLevels<'_> {
+impl NeedsRights for SetLogLevels<'_> {
     fn need(&self) -> Need<'_> {
         Need::on_cluster(Action::Diagnose)
     }
@@ -203,7 +203,7 @@ impl Governed for SetLogLevels<'_> {
     }
 }
 
-impl Governed for SetCursor {
+impl NeedsRights for SetCursor {
     fn need(&self) -> Need<'_> {
         Need::on(Action::SetCursor, &self.name.stream)
     }
@@ -213,7 +213,7 @@ impl Governed for SetCursor {
     }
 }
 
-impl Governed for FetchCursor {
+impl NeedsRights for FetchCursor {
     fn need(&self) -> Need<'_> {
         Need::on(Action::FetchCursor, &self.name.stream)
     }
@@ -243,7 +243,7 @@ pub struct ChangeLinks {
     pub details: String,
 }
 
-impl Governed for ChangeLinks {
+impl NeedsRights for ChangeLinks {
     fn need(&self) -> Need<'_> {
         self.demoted.as_ref().map_or(Need::on_cluster(Action::ManageArchive), |it| Need::on(Action::AlterStream, it))
     }
@@ -254,7 +254,7 @@ impl Governed for ChangeLinks {
 }
 
 /// A request that changes a stream or the cluster.
-pub trait Change: Governed {
+pub trait Change: NeedsRights {
     /// What the request asks for besides its resource, for the audit log.
     fn details(&self) -> String;
 }
@@ -303,7 +303,7 @@ changes! {
             ReplicaChange::OfServer { id, drained } => format!("server={id} drained={drained}"),
             ReplicaChange::OfAll => "rebalance".to_owned(),
         };
-        format!("{change} trial={}", it.is_trial)
+        format!("{change} trial={}", it.is_dry_run)
     };
     RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
     SetMaintenance: |it| format!("server={} maintenance={}", shortened(&it.server), it.is_on);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use liftbridge_auth::{Action, Authorized, Limit};
 
-use crate::caller::{Caller, Tally};
+use crate::caller::{Caller, RequestCounters};
 use crate::meter::{Delay, Meter};
-use crate::needs::{Governed, shortened};
+use crate::needs::{NeedsRights, shortened};
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 
@@ -16,7 +16,7 @@ pub struct Pass {
     caller: Caller,
     permissions: Arc<Permissions>,
     /// The action and the counters of the last message that has passed under these permissions.
-    last: Option<(Action, Tally)>,
+    last: Option<(Action, RequestCounters)>,
     /// The name of its resource.
     name: String,
     bytes: Meter,
@@ -42,27 +42,27 @@ impl Pass {
     /// # Errors
     /// When the login has ended, or the client lacks the right.
     #[inline]
-    pub fn admit<T: Governed>(&mut self, request: T) -> Result<Authorized<T>, Refusal> {
+    pub fn admit<T: NeedsRights>(&mut self, request: T) -> Result<Authorized<T>, Refusal> {
         let need = request.need();
         let is_current = self.permissions.view.generation >= self.caller.gate().generation();
         match &self.last {
-            Some((action, tally)) if is_current && *action == need.action && self.name == need.resource.name => {
+            Some((action, counters)) if is_current && *action == need.action && self.name == need.resource.name => {
                 self.caller.check_login(&self.permissions)?;
-                tally.count();
+                counters.count();
             }
             _ => self.decide(&request)?,
         }
         Ok(Authorized::by_gate(request, self.caller.owner()))
     }
 
-    fn decide(&mut self, request: &impl Governed) -> Result<(), Refusal> {
+    fn decide(&mut self, request: &impl NeedsRights) -> Result<(), Refusal> {
         (self.permissions, self.last) = (self.caller.permissions(), None);
-        let (need, tally) = (request.need(), self.caller.decide(&self.permissions, request)?);
-        tally.count();
+        let (need, counters) = (request.need(), self.caller.decide(&self.permissions, request)?);
+        counters.count();
         // The servers may create `__audit` while the call runs, so a decision about such a name is not kept.
         if !need.resource.name.starts_with("__") {
             self.name.replace_range(.., shortened(need.resource.name));
-            self.last = Some((need.action, tally));
+            self.last = Some((need.action, counters));
         }
         Ok(())
     }

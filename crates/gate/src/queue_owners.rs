@@ -8,11 +8,11 @@ use liftbridge_auth::{AccessMode, Action, Found, Identity, Limit, Owner, Source,
 use liftbridge_broker::{Broker, GiveQueue, Principal, PutQueueMode, Queue, QueueOwner, QueuePlan};
 use liftbridge_queues::QueueError;
 
-use crate::arrival::{LOCAL_NAME, Protocol};
 use crate::caller::Caller;
+use crate::connection_info::{LOCAL_NAME, Protocol};
 use crate::gate::{Gate, Shared};
 use crate::logins::Login;
-use crate::needs::{Change, Governed, Need};
+use crate::needs::{Change, Need, NeedsRights};
 use crate::queues::QueueRefusal;
 use crate::refusal::Refusal;
 
@@ -22,7 +22,7 @@ const TO_GIVE: Need<'_> = Need::on_cluster(Action::ManageAccess);
 /// The audit log has this in place of a protocol.
 const PROTOCOL_NAME: &str = "queue";
 
-impl Governed for GiveQueue {
+impl NeedsRights for GiveQueue {
     fn need(&self) -> Need<'_> {
         Need::on(Action::JoinConsumerGroup, self.queue.name.as_str())
     }

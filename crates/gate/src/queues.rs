@@ -15,7 +15,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::caller::Caller;
-use crate::needs::{Change, Governed, Need, shortened};
+use crate::needs::{Change, Need, NeedsRights, shortened};
 use crate::refusal::Refusal;
 
 /// How often a change is planned anew because another one has come first.
@@ -55,7 +55,7 @@ fn to_use(queue: &Queue) -> impl Iterator<Item = Need<'_>> {
 /// Gives requests the rights of a member, and those after `and`.
 macro_rules! governed {
     ($($request:ty as $call:literal: |$it:ident| $queue:expr $(, and $more:expr)?;)*) => {$(
-        impl Governed for $request {
+        impl NeedsRights for $request {
             fn need(&self) -> Need<'_> {
                 let $it = self;
                 to_join($queue.name.as_str())
@@ -87,7 +87,7 @@ fn to_read_letters(queue: &Queue) -> Option<Need<'_>> {
     queue.settings().dead_letter.as_ref().map(|stream| Need::on(Action::Subscribe, stream.as_str()))
 }
 
-impl Governed for ReadDeadLetters {
+impl NeedsRights for ReadDeadLetters {
     fn need(&self) -> Need<'_> {
         Need::on(Action::DescribeConsumerGroups, self.queue.name.as_str())
     }
@@ -101,7 +101,7 @@ impl Governed for ReadDeadLetters {
     }
 }
 
-impl Governed for QueuePlan {
+impl NeedsRights for QueuePlan {
     fn need(&self) -> Need<'_> {
         to_join(self.after.name.as_str())
     }
@@ -226,7 +226,7 @@ impl Caller {
         &self,
         broker: &Broker,
         request: &PutQueue,
-        is_trial: bool,
+        is_dry_run: bool,
     ) -> Result<Arc<Queue>, QueueRefusal> {
         self.check_first(to_join(&request.name))?;
         request.streams.added().iter().try_for_each(|name| self.check_first(Need::on(Action::Subscribe, name)))?;
@@ -236,7 +236,7 @@ impl Caller {
             plan.missing.iter().try_for_each(|stream| self.confirm(stream))?;
             broker.queues().check_targets(&plan)?;
             self.choose_owner(broker, &mut plan, request.mode).await;
-            if is_trial || plan.is_empty() {
+            if is_dry_run || plan.is_empty() {
                 return Ok(Arc::new(plan.after));
             }
             for stream in plan.missing.clone() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_pool::{Allowance, ConnectionPermit, Full, Lanes, Pool, Purpose};
+use liftbridge_pool::{Allowance, ConnectionPermit, FairScheduler, Full, Pool, Purpose};
 use parking_lot::Mutex;
 
 const REQUESTS: Purpose = Purpose {
@@ -47,7 +47,7 @@ pub(crate) struct Pools {
     /// Streamed answers fill whatever they get. In the pool of requests, slow readers would stop their user's writers.
     pub(crate) deliveries: Pool,
     pub(crate) strangers: Pool,
-    pub(crate) lanes: Lanes,
+    pub(crate) scheduler: FairScheduler,
 }
 
 impl Pools {
@@ -57,7 +57,7 @@ impl Pools {
             requests: Pool::of_bytes(REQUESTS, limits.request_bytes - delivery_bytes),
             deliveries: Pool::of_bytes(REQUESTS, delivery_bytes),
             strangers: Pool::of_bytes(STRANGERS, limits.stranger_bytes),
-            lanes: Lanes::default(),
+            scheduler: FairScheduler::default(),
         }
     }
 }

@@ -11,7 +11,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{RegisteredSchema, SchemaName};
 
 use crate::caller::Caller;
-use crate::needs::{Change, Governed, Need, stream_of, to_read};
+use crate::needs::{Change, Need, NeedsRights, stream_of, to_read};
 use crate::refusal::{Refusal, RefusalKind};
 
 /// `None` stands for the whole registry.
@@ -30,7 +30,7 @@ impl From<Refusal> for RegistryError {
     }
 }
 
-impl Governed for ChangeSchemas {
+impl NeedsRights for ChangeSchemas {
     fn need(&self) -> Need<'_> {
         match &self.change {
             SchemaChange::Register(it) if self.only_managers_register => to_manage(Some(&it.subject)),

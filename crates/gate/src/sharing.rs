@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use liftbridge_auth::{AccessMode, Action, Identity, Owner};
-use liftbridge_pool::{Claim, ConnectionPermit, Entrance, EntranceConfig, InTurns, Pool, Purpose};
+use liftbridge_pool::{Claim, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Pool, Purpose, Scheduled};
 
-use crate::arrival::Protocol;
 use crate::caller::Caller;
+use crate::connection_info::Protocol;
 use crate::gate::Gate;
+use crate::gate_session::GateSession;
 use crate::needs::Need;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::visitor::Visitor;
 
 /// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
 const WELCOME: Need<'_> = Need::on_cluster(Action::FetchMetadata);
@@ -22,7 +22,7 @@ const TOO_MANY: &str = "too many connections: close some, or raise `limits.conne
 
 impl Gate {
     /// The places of a listener for clients.
-    pub fn entrance(&self, protocol: Protocol, connections_max: usize) -> Entrance {
+    pub fn connection_limiter(&self, protocol: Protocol, connections_max: usize) -> ConnectionLimiter {
         let purpose = match protocol {
             Protocol::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
             Protocol::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
@@ -33,12 +33,12 @@ impl Gate {
             },
         };
         let gate = self.clone();
-        Entrance::new(EntranceConfig {
+        ConnectionLimiter::new(ConnectionLimits {
             purpose,
             connections_max,
             spare: (connections_max / 8).clamp(1, SPARE_CONNECTIONS_MAX),
             login_time: self.0.config.limits.login_time,
-            lanes: self.0.pools.lanes.clone(),
+            scheduler: self.0.pools.scheduler.clone(),
             is_open: Box::new(move || gate.welcomes_anonymous_clients()),
         })
     }
@@ -51,8 +51,8 @@ impl Gate {
 
 impl Caller {
     /// Makes a task that works for the client take turns with those of other users.
-    pub fn in_turns<F: Future>(&self, task: F) -> InTurns<F> {
-        self.gate().pools.lanes.of(self.owner()).take(task)
+    pub fn in_turns<F: Future>(&self, task: F) -> Scheduled<F> {
+        self.gate().pools.scheduler.of(self.owner()).take(task)
     }
 
     /// A claim on memory for what the server makes of the client's requests, such as tasks and unpacked messages.
@@ -71,7 +71,7 @@ impl Caller {
     }
 }
 
-impl Visitor {
+impl GateSession {
     /// The connection's place at its listener.
     pub fn place(&self) -> Option<&ConnectionPermit> {
         self.resources().place.as_ref()

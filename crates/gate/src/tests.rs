@@ -83,9 +83,11 @@ async fn gate_with(stores: &[&Arc<Directory>], audit: AuditLog) -> (Gate, Broker
 
 /// Logs `ada` in on a new connection from the address that ends with `host`.
 async fn log_in(gate: &Gate, host: u8, password: &str) -> Result<Caller, Refusal> {
-    let visitor =
-        gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Tls(([10, 0, 0, host], 1).into(), None) });
-    visitor.caller(Some(&Credentials::password("ada", password)), None).await
+    let gate_session = gate.visit(ConnectionInfo {
+        protocol: Protocol::Grpc,
+        transport: Transport::Tls(([10, 0, 0, host], 1).into(), None),
+    });
+    gate_session.caller(Some(&Credentials::password("ada", password)), None).await
 }
 
 #[tokio::test]
@@ -121,7 +123,7 @@ async fn guesses_lock_out_their_address_but_one_outdated_password_does_not() {
 async fn credentials_from_another_machine_need_tls() {
     let (gate, _broker) = gate_with(&[&Directory::new(Source::Ldap, "right")], AuditLog::off()).await;
     let from = |address: [u8; 4]| {
-        gate.visit(Arrival { protocol: Protocol::Http, transport: Transport::Plain((address, 1).into()) })
+        gate.visit(ConnectionInfo { protocol: Protocol::Http, transport: Transport::Plain((address, 1).into()) })
     };
     let credentials = Credentials::password("ada", "right");
     from([127, 0, 0, 1]).caller(Some(&credentials), None).await.unwrap();
@@ -174,9 +176,9 @@ async fn client_ids_share_the_quota_of_their_user_and_amounts_that_come_together
         broker.access().change_access(Authorized::internal(AccessChange::PutQuota(holder, quota))).await.unwrap();
     }
     tokio::time::pause();
-    let visitor =
-        gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) });
-    let caller = async |id| visitor.caller(Some(&Credentials::password("ada", "right")), id).await.unwrap();
+    let gate_session = gate
+        .visit(ConnectionInfo { protocol: Protocol::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) });
+    let caller = async |id| gate_session.caller(Some(&Credentials::password("ada", "right")), id).await.unwrap();
     let (slow, fast, plain) = (caller(Some("slow")).await, caller(Some("fast")).await, caller(None).await);
     let seconds_until_turn =
         |caller: &Caller| caller.meter(Limit::Produce).take_turn(1100).map_or(0, |delay| delay.expected().as_secs());

@@ -9,7 +9,7 @@ use liftbridge_transactions::{
 };
 
 use crate::caller::Caller;
-use crate::needs::{Governed, Need, shortened};
+use crate::needs::{Need, NeedsRights, shortened};
 use crate::permissions::forges_records;
 use crate::refusal::Refusal;
 
@@ -31,7 +31,7 @@ enum Effect {
 /// A right, for a request that the audit log knows by another name.
 struct Named<'a>(&'static str, Need<'a>);
 
-impl Governed for Named<'_> {
+impl NeedsRights for Named<'_> {
     fn need(&self) -> Need<'_> {
         self.1
     }
@@ -42,7 +42,7 @@ impl Governed for Named<'_> {
 }
 
 /// The listener checks the right to each partition or group, because only it knows their names.
-impl Governed for JoinTransaction {
+impl NeedsRights for JoinTransaction {
     fn need(&self) -> Need<'_> {
         LOGIN
     }
@@ -53,7 +53,7 @@ impl Governed for JoinTransaction {
 }
 
 /// A client that has lost its right to publish can still abort its transaction, for which readers wait.
-impl Governed for EndTransaction {
+impl NeedsRights for EndTransaction {
     fn need(&self) -> Need<'_> {
         LOGIN
     }

@@ -5,7 +5,7 @@
 //! commit does not count for a later stream of the same name. Without the id, a commit for a consumer group is
 //! refused if it is beyond the messages that the group can have read.
 
-mod circumstances;
+mod context;
 mod errors;
 mod group_position;
 mod index;
@@ -16,7 +16,7 @@ mod replaying;
 mod requests;
 pub mod stored_cursor;
 
-pub use circumstances::Circumstances;
+pub use context::CursorContext;
 pub use errors::CursorError;
 pub use machine::{Cursors, KeptCursor};
 pub use position_encoding::GroupPartition;

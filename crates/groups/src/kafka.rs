@@ -34,7 +34,7 @@ pub use consumer::{Catalog, Consumer, Partition};
 pub use consumers::Consumers;
 pub use fencing::Committer;
 pub use group::{Deferred, Group, Joiner, Member, Phase};
-pub use heartbeats::{Beat, Heard};
+pub use heartbeats::{ConsumerHeartbeat, HeartbeatResult};
 pub use offsets::METADATA_BYTES_MAX;
 pub use operators::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,

@@ -20,7 +20,7 @@ use serde_json::Value;
 pub(crate) use self::group_changes::{Target, targets};
 pub(crate) use self::survey::{Survey, summed};
 use crate::context::{Api, Caller};
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::parameters::{Known, Parameters};
 use crate::publish::RequestBody;
 use crate::refusal::{Code, Refusal, json_line};
@@ -43,7 +43,7 @@ pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Resul
     if is_change && head.headers.contains_key(header::ORIGIN) {
         return Err(Refusal::new(Code::Forbidden, "a web page cannot change streams or groups: use the console"));
     }
-    let caller = api.caller(&Asker::of(head)).await?;
+    let caller = api.caller(&Requester::of(head)).await?;
     if is_change && !api.is_on_loopback && caller.gate.identity().is_anonymous() {
         let error = "`http.listen` is not on loopback, so a change needs a login: see `liftbridge-admin users add`";
         return Err(Refusal::new(Code::Unauthorized, error));
@@ -98,7 +98,7 @@ pub(crate) async fn answer(
 /// The body is JSON whatever its `Content-Type`, so `curl -d` works.
 async fn read<T: DeserializeOwned>(api: &Api, head: &Parts, body: Body) -> Result<T, Refusal> {
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
-    let body = body.read_small(Asker::of(head).visitor()?, BODY_BYTES_MAX).await?;
+    let body = body.read_small(Requester::of(head).gate_session()?, BODY_BYTES_MAX).await?;
     let wrong = |reason: String| {
         Refusal::new(Code::BadBody, format!("the body is not as `/openapi.json` has it: {reason:.300}"))
     };

@@ -9,9 +9,9 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures_util::FutureExt as _;
-use liftbridge_gate::Visitor;
+use liftbridge_gate::GateSession;
 use liftbridge_ingest_formats::Format;
-use liftbridge_pool::Turns;
+use liftbridge_pool::SchedulerHandle;
 use tokio_util::task::TaskTracker;
 
 use super::context::Api;
@@ -138,7 +138,7 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
         return ([(header::ALLOW, allowed)], refusal).into_response();
     }
     let ((head, body), tasks) = (request.into_parts(), api.lifetime.tasks.clone());
-    let turns = head.extensions.get().and_then(Visitor::place).map(|place| place.turns().clone());
+    let turns = head.extensions.get().and_then(GateSession::place).map(|place| place.turns().clone());
     match handler {
         Handler::Publish(_) if head.method == Method::HEAD => publish::check(&api, &head).await.into_response(),
         Handler::Publish(format) => {
@@ -161,7 +161,7 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
 /// Runs a publish as a task, which goes on if the client leaves. Otherwise a part of a whole body would be stored.
 fn to_its_end(
     tasks: &TaskTracker,
-    turns: Option<Turns>,
+    turns: Option<SchedulerHandle>,
     publish: impl Future<Output = Response> + Send + 'static,
 ) -> impl Future<Output = Response> {
     let failed = |_| Refusal::unacknowledged("the request has failed, see the server's log").into_response();

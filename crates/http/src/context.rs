@@ -14,7 +14,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::SetOnce;
 
 use super::browsers::{Browsers, Origin};
-use super::login::Asker;
+use super::login::Requester;
 use super::refusal::Refusal;
 
 /// How long a request waits for a broker that is starting, which usually takes milliseconds.
@@ -84,8 +84,8 @@ impl Api {
     }
 
     /// The broker for the client of a request, after its login.
-    pub(super) async fn caller(&self, asker: &Asker) -> Result<Caller, Refusal> {
-        let caller = Caller { broker: self.started().await?.clone(), gate: asker.log_in().await? };
+    pub(super) async fn caller(&self, requester: &Requester) -> Result<Caller, Refusal> {
+        let caller = Caller { broker: self.started().await?.clone(), gate: requester.log_in().await? };
         caller.gate.wait_for_turn(Limit::Requests, 1, Some(DELAY_MAX)).await?;
         Ok(caller)
     }

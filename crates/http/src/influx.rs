@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::context::Api;
-use super::login::Asker;
+use super::login::Requester;
 use super::parameters::{Known, Parameters};
 use super::publish::{Idempotency, Plan, RequestBody, ingest, precision};
 use super::refusal::{Code, Refusal, json_line, quoted};
@@ -130,7 +130,7 @@ async fn create_stream(api: &Api, head: &Parts, name: &str) -> Result<(), Refusa
         replication_factor: ReplicationFactor::Count(1),
         overrides: SettingOverrides::default(),
     };
-    let caller = api.caller(&Asker::of(head)).await?;
+    let caller = api.caller(&Requester::of(head)).await?;
     match caller.gate.change(request, |it| caller.broker.streams().create_stream(it)).await? {
         Ok(()) | Err(CreateStreamError::Exists) => Ok(()),
         Err(error @ CreateStreamError::Reserved) => Err(invalid(error.to_string())),

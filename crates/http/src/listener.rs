@@ -46,7 +46,7 @@ impl HttpConfig {
         let config = ListenerConfig {
             name,
             flavor: HttpFlavor::Http { takes_certificates: self.tls == HttpTls::Mutual },
-            entrance: self.gate.entrance(Protocol::Http, self.connections_max),
+            limiter: self.gate.connection_limiter(Protocol::Http, self.connections_max),
             takes_turns: true,
             refusal: REFUSAL,
             tls: self.certificates.clone().filter(|_| self.tls != HttpTls::None),

@@ -3,8 +3,8 @@
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use liftbridge_gate::{Caller, Credentials, Token, Visitor};
-use liftbridge_listener::{Hold, ValveHandle};
+use liftbridge_gate::{Caller, Credentials, GateSession, Token};
+use liftbridge_listener::{Hold, ThrottleHandle};
 use liftbridge_proto::CLIENT_ID;
 use serde_json::json;
 
@@ -13,14 +13,14 @@ use super::refusal::{Refusal, json_line};
 
 /// A request's client before its login.
 #[derive(Clone, Debug)]
-pub(super) struct Asker {
-    visitor: Option<Visitor>,
-    valve: Option<ValveHandle>,
+pub(super) struct Requester {
+    gate_session: Option<GateSession>,
+    throttle: Option<ThrottleHandle>,
     credentials: Option<Credentials>,
     client_id: Option<String>,
 }
 
-impl Asker {
+impl Requester {
     pub(super) fn of(head: &Parts) -> Self {
         let text = |name: &str| head.headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
         let parameter = |name: &str| {
@@ -34,8 +34,8 @@ impl Asker {
                 .or_else(|| parameter("access_token").map(Credentials::Token))
                 .or_else(|| Some(Credentials::password(&parameter("u")?, &parameter("p")?)));
         Self {
-            visitor: head.extensions.get().cloned(),
-            valve: head.extensions.get().cloned(),
+            gate_session: head.extensions.get().cloned(),
+            throttle: head.extensions.get().cloned(),
             credentials,
             client_id: text(CLIENT_ID).map(str::to_owned),
         }
@@ -43,32 +43,32 @@ impl Asker {
 
     pub(super) async fn log_in(&self) -> Result<Caller, Refusal> {
         let _hold = self.hold();
-        Ok(self.visitor()?.caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
+        Ok(self.gate_session()?.caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
     }
 
     /// The same for a probe, which a full server must still answer.
     pub(super) async fn log_in_to_probe(&self) -> Result<Caller, Refusal> {
         let _hold = self.hold();
-        Ok(self.visitor()?.probing_caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
+        Ok(self.gate_session()?.probing_caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)
     }
 
     /// Keeps a stranger's bodies from piling up while its password is checked.
     pub(super) fn hold(&self) -> Option<Hold> {
-        self.valve.as_ref().map(ValveHandle::on_call)
+        self.throttle.as_ref().map(ThrottleHandle::on_call)
     }
 
-    pub(super) fn visitor(&self) -> Result<&Visitor, Refusal> {
-        self.visitor.as_ref().ok_or_else(|| Refusal::unavailable("the request has no connection"))
+    pub(super) fn gate_session(&self) -> Result<&GateSession, Refusal> {
+        self.gate_session.as_ref().ok_or_else(|| Refusal::unavailable("the request has no connection"))
     }
 }
 
 /// Gives a token for a name and a password.
 pub(super) async fn token(api: &Api, head: &Parts) -> Result<Response, Refusal> {
     api.started().await?;
-    let asker = Asker::of(head);
+    let requester = Requester::of(head);
     let credentials =
-        asker.credentials.as_ref().ok_or(liftbridge_gate::Refusal::Malformed("a token is given for `Basic`"))?;
-    let (visitor, _hold) = (asker.visitor()?, asker.hold());
-    let Token { text, expires_at } = visitor.token_for(&visitor.log_in(credentials).await?).await?;
+        requester.credentials.as_ref().ok_or(liftbridge_gate::Refusal::Malformed("a token is given for `Basic`"))?;
+    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
+    let Token { text, expires_at } = gate_session.token_for(&gate_session.log_in(credentials).await?).await?;
     Ok(json_line(StatusCode::OK, &json!({ "token": text, "expires_at": expires_at })))
 }

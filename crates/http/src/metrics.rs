@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use liftbridge_auth::Action;
 use liftbridge_gate::Need;
 
-use super::login::Asker;
+use super::login::Requester;
 use super::refusal::Refusal;
 use crate::serve::HttpState;
 
@@ -29,6 +29,6 @@ pub(super) async fn metrics(State(state): State<HttpState>, head: Parts) -> Resp
 }
 
 async fn admit(head: &Parts) -> Result<(), Refusal> {
-    Asker::of(head).log_in_to_probe().await?.ask(Need::on_cluster(Action::ViewMetrics))?;
+    Requester::of(head).log_in_to_probe().await?.ask(Need::on_cluster(Action::ViewMetrics))?;
     Ok(())
 }

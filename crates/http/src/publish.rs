@@ -7,8 +7,8 @@ mod body;
 mod expansion;
 mod held;
 mod idempotency;
-mod payment;
 mod plan;
+mod quota_charge;
 mod report;
 mod routing;
 mod row_ledger;
@@ -29,15 +29,15 @@ use metrics::counter;
 use tokio::task::coop::consume_budget;
 
 use super::context::{Api, Caller, name_in};
-use super::login::Asker;
+use super::login::Requester;
 use super::parameters::{Known, header_text};
 use super::refusal::{Code, Refusal, json_line};
 use crate::metric_names::HTTP_ROWS;
 pub(super) use body::{RequestBody, SmallBody};
 use held::HeldBody;
 pub(super) use idempotency::Idempotency;
-use payment::Payment;
 pub(super) use plan::{Plan, precision};
+use quota_charge::QuotaCharge;
 pub(super) use report::Report;
 use routing::Routing;
 pub(super) use routing::partition_of_key;
@@ -53,7 +53,7 @@ const PAUSE_TIME: Duration = Duration::from_millis(20);
 
 /// Answers `HEAD`: whether the stream is there.
 pub(super) async fn check(api: &Api, head: &Parts) -> Result<(), Refusal> {
-    api.caller(&Asker::of(head)).await?.outline(Action::Publish, &name_in(head)).await.map(drop)
+    api.caller(&Requester::of(head)).await?.outline(Action::Publish, &name_in(head)).await.map(drop)
 }
 
 /// Answers `POST`. `format` is that of the path.
@@ -93,18 +93,18 @@ pub(super) async fn ingest(
     body: &mut RequestBody,
 ) -> Result<Report, Refusal> {
     let _server_waits = api.lifetime.publishes.token();
-    let asker = Asker::of(head);
-    let caller: Caller = api.caller(&asker).await?;
+    let requester = Requester::of(head);
+    let caller: Caller = api.caller(&requester).await?;
     let stream = caller.outline(Action::Publish, stream).await?;
     plan.check_against(&stream)?;
     let mut row_schema = RowSchema::new(&caller, &stream, plan).await?;
     caller.wait_for_turn(Limit::Produce).await?;
-    let mut payment = Payment::new(&caller);
-    let held = HeldBody::read(api, asker.visitor()?, caller.gate.owner(), body)
+    let mut charge = QuotaCharge::new(&caller);
+    let held = HeldBody::read(api, requester.gate_session()?, caller.gate.owner(), body)
         .await
         .and_then(|held| plan.check_start(&held).map(|()| held));
     let is_at_fault = |refusal: &Refusal| refusal.code != Code::Unavailable;
-    let mut held = held.inspect_err(|it| payment.pay_refused(if is_at_fault(it) { body.plain_bytes() } else { 0 }))?;
+    let mut held = held.inspect_err(|it| charge.pay_refused(if is_at_fault(it) { body.plain_bytes() } else { 0 }))?;
     let count_rows = |outcome, count| {
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
@@ -119,13 +119,13 @@ pub(super) async fn ingest(
         let checked = check_rows(plan, routing, &held, &mut parser, &mut row_schema, sender).await;
         let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
         if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {
-            payment.pay_refused(bytes);
+            charge.pay_refused(bytes);
             count_rows("bad", u64::from(refusal.code == Code::BadRow));
             return Err(refusal);
         }
-        payment.pay_whole(&caller, bytes).await?;
+        charge.pay_whole(&caller, bytes).await?;
     }
-    let mut storing = Storing::new(api, &caller, &stream, plan, payment);
+    let mut storing = Storing::new(api, &caller, &stream, plan, charge);
     let mut parser = row_schema.parser(plan);
     let passed = pass_rows(&mut parser, &mut row_schema, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::{Api, Caller, name_in};
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::parameters::{Known, Parameters};
 use crate::publish::RequestBody;
 use crate::read::{DecodeStep, DecodedJson, Values, write_message};
@@ -64,8 +64,8 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         parameters.number("limit", 1..=TAKE_MESSAGES_MAX.into())?.and_then(|it| it.try_into().ok()).unwrap_or(1);
     let wait = Duration::from_secs(parameters.number("wait", 0..=TAKE_WAIT_MAX.as_secs())?.unwrap_or(0));
     let values = Values::of(&mut parameters)?;
-    let asker = Asker::of(head);
-    let caller = api.caller(&asker).await?;
+    let requester = Requester::of(head);
+    let caller = api.caller(&requester).await?;
     let name = name_in(head);
     let taking = api.lifetime.stopping.run_until_cancelled(caller.gate.take(&caller.broker, &name, limit, wait));
     let Taken { messages, lock } = taking.await.ok_or_else(Refusal::stopping)??;
@@ -73,7 +73,7 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
     let mut decoded = DecodedValues::default();
     let mut count = unsent.messages.len();
     if values == Values::Decoded {
-        let mut memory = asker.visitor()?.with_allowance(caller.gate.claim());
+        let mut memory = requester.gate_session()?.with_allowance(caller.gate.claim());
         // The messages may have to wait for a thread.
         if !memory.try_resize(unsent.messages.iter().map(|it| record_memory_bytes(&it.record)).sum()) {
             return Err(memory.refuse().into());
@@ -141,10 +141,10 @@ async fn decode_first(caller: &Caller, messages: &[TakenMessage], memory: &Claim
 /// No quota delays it: the locks would end meanwhile.
 pub(crate) async fn settle(api: &Api, known: Known, head: &Parts, body: Body) -> Result<Response, Refusal> {
     Parameters::parse(head.uri.query(), known)?;
-    let (broker, asker) = (api.started().await?, Asker::of(head));
-    let used = asker.log_in().await?.use_queue(broker, &name_in(head)).await?;
+    let (broker, requester) = (api.started().await?, Requester::of(head));
+    let used = requester.log_in().await?.use_queue(broker, &name_in(head)).await?;
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
-    let body = body.read_small(asker.visitor()?, BODY_BYTES_MAX).await?;
+    let body = body.read_small(requester.gate_session()?, BODY_BYTES_MAX).await?;
     let example = r#"[{"ticket":"…","outcome":"ack"}]"#;
     let outcomes: Vec<Outcome> = serde_json::from_slice(body.text()).map_err(|error| {
         Refusal::new(Code::BadBody, format!("the body is a list such as {example}: {:.300}", error.to_string()))

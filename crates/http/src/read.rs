@@ -25,7 +25,7 @@ use axum::response::{IntoResponse, Response};
 use super::context::Api;
 use super::parameters::Known;
 pub(super) use request::ReadRequest;
-use request::Way;
+use request::ResponseMode;
 
 pub(super) use condition::field;
 pub(super) use filter::{DecodedValue, Filter, Match};
@@ -36,14 +36,14 @@ pub(super) use reader::Reader;
 pub(super) use window::Direction;
 
 pub(super) async fn read(api: Arc<Api>, known: Known, head: Parts) -> Response {
-    let way = Way::of(&head.headers);
+    let way = ResponseMode::of(&head.headers);
     let request = ReadRequest::parse(way, known, &head);
     let answer = match (way, request) {
-        (Way::WebSocket, request) => socket::upgrade(api, head, request).await,
+        (ResponseMode::WebSocket, request) => socket::upgrade(api, head, request).await,
         (_, Err(refusal)) => Err(refusal),
-        (Way::Page, Ok(request)) => page::page(&api, &request).await,
-        (Way::Export, Ok(request)) => page::export(&api, &request).await,
-        (Way::Events, Ok(request)) => events::events(api, request).await,
+        (ResponseMode::Page, Ok(request)) => page::page(&api, &request).await,
+        (ResponseMode::Export, Ok(request)) => page::export(&api, &request).await,
+        (ResponseMode::Events, Ok(request)) => events::events(api, request).await,
     };
     answer.into_response()
 }

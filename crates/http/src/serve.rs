@@ -109,10 +109,11 @@ impl HttpServer {
 impl Serve for HttpServer {
     /// Returns when the connection ends, and the WebSocket that it may become.
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (visitor, valve) = (connection.visit(&self.gate, Protocol::Http), connection.valve());
+        let (gate_session, throttle) = (connection.visit(&self.gate, Protocol::Http), connection.throttle());
         let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
         let (routes, requests, turn) = (routes.unwrap_or(&self.routes), TaskTracker::new(), Turn::default());
-        let mut builder = BOUNDS.server_of_any_version(CallExecutor::new(&lifetime.tasks, &requests, visitor.place()));
+        let mut builder =
+            BOUNDS.server_of_any_version(CallExecutor::new(&lifetime.tasks, &requests, gate_session.place()));
         builder.http2().max_header_list_size(HEAD_BYTES_MAX.try_into().unwrap_or(u32::MAX));
         let mut http1 = builder.http1();
         http1
@@ -120,12 +121,12 @@ impl Serve for HttpServer {
             .header_read_timeout(HEAD_TIME_MAX)
             .max_buf_size(HEAD_BYTES_MAX)
             // A connection above a limit gets a single answer, so that the next probe of health finds a place.
-            .keep_alive(!visitor.is_refused());
+            .keep_alive(!gate_session.is_refused());
         let service = service_fn(|mut request: http::Request<Incoming>| {
-            drop(valve.on_call());
-            let under_way = UnderWay::begin(&request, &visitor, &turn, requests.token());
-            request.extensions_mut().insert(visitor.clone());
-            request.extensions_mut().insert(valve.clone());
+            drop(throttle.on_call());
+            let under_way = UnderWay::begin(&request, &gate_session, &turn, requests.token());
+            request.extensions_mut().insert(gate_session.clone());
+            request.extensions_mut().insert(throttle.clone());
             request.extensions_mut().insert(ConnectionInUse::new(requests.token()));
             let answered = routes.clone().oneshot(request);
             async move {
@@ -136,7 +137,7 @@ impl Serve for HttpServer {
             }
         });
         let served = builder.serve_connection_with_upgrades(TokioIo::new(connection), service);
-        if let Err(error) = lifetime.until_dismissed(&visitor, &valve, served, &requests).await {
+        if let Err(error) = lifetime.until_dismissed(&gate_session, &throttle, served, &requests).await {
             debug!(%error, "connection broke");
         }
         requests.close();

@@ -3,7 +3,7 @@
 use axum::body::{Body, HttpBody as _};
 use axum::http::{Method, Request};
 use axum::response::{IntoResponse as _, Response};
-use liftbridge_gate::Visitor;
+use liftbridge_gate::GateSession;
 use liftbridge_listener::{CountedAnswer, Turn, WhenFull, call_bytes};
 use liftbridge_pool::Claim;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -25,7 +25,7 @@ impl ConnectionInUse {
 /// A request that has its memory.
 #[derive(Debug)]
 pub(super) struct UnderWay {
-    visitor: Visitor,
+    gate_session: GateSession,
     claim: Claim,
     turn: Turn,
     /// Whether the request changes nothing, so that its answer can be replaced by a refusal.
@@ -36,21 +36,27 @@ pub(super) struct UnderWay {
 impl UnderWay {
     pub(super) fn begin<B>(
         head: &Request<B>,
-        visitor: &Visitor,
+        gate_session: &GateSession,
         turn: &Turn,
         request: TaskTrackerToken,
     ) -> Result<Self, Refusal> {
-        let mut claim = visitor.claim();
+        let mut claim = gate_session.claim();
         if !claim.try_resize(call_bytes(head)) {
             return Err(claim.refuse().into());
         }
-        Ok(Self { visitor: visitor.clone(), claim, turn: turn.clone(), is_read: head.method() == Method::GET, request })
+        Ok(Self {
+            gate_session: gate_session.clone(),
+            claim,
+            turn: turn.clone(),
+            is_read: head.method() == Method::GET,
+            request,
+        })
     }
 
     /// Makes the answer count. The client has logged in by now, so the answer is its user's.
     pub(super) fn answer(self, answer: Response) -> Response {
-        let (Self { visitor, claim, turn, is_read, request }, size) = (self, answer.size_hint().exact());
-        let mut pieces = if size.is_some() { visitor.claim() } else { visitor.claim_for_deliveries() };
+        let (Self { gate_session, claim, turn, is_read, request }, size) = (self, answer.size_hint().exact());
+        let mut pieces = if size.is_some() { gate_session.claim() } else { gate_session.claim_for_deliveries() };
         // A stream counts in the limit of subscriptions.
         let (when_full, claim) =
             if size.is_some() { (WhenFull::Send, Some(claim)) } else { (WhenFull::Wait(turn), None) };

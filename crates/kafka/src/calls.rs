@@ -17,7 +17,7 @@ mod group_offsets;
 mod list_offsets;
 mod metadata;
 mod produce;
-mod produce_effort;
+mod produce_cost;
 mod produce_targets;
 mod quorum;
 mod quotas;

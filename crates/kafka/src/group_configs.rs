@@ -193,7 +193,7 @@ pub(crate) async fn change(
     client: &Client,
     group: &str,
     changes: &[(&str, Option<&str>)],
-    is_trial: bool,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let (invalid, mut settings) = (|text: String| Failure::new(ErrorCode::INVALID_CONFIG, text), BTreeMap::new());
     for (name, value) in changes {
@@ -205,15 +205,15 @@ pub(crate) async fn change(
         settings.insert(form.stored_as(name).to_owned(), value.map(stored).transpose()?);
     }
     // A request that only deletes must not make a queue.
-    let is_trial =
-        is_trial || settings.values().all(Option::is_none) && client.broker().queues().known(group).is_none();
+    let is_dry_run =
+        is_dry_run || settings.values().all(Option::is_none) && client.broker().queues().known(group).is_none();
     let request = PutQueue {
         name: group.to_owned(),
         mode: PutQueueMode::GroupConfigs,
         settings,
         streams: StreamsChange::Add(Vec::new()),
     };
-    match client.caller.put_queue(client.broker(), &request, is_trial).await {
+    match client.caller.put_queue(client.broker(), &request, is_dry_run).await {
         Ok(_) => Ok(()),
         Err(QueueRefusal::Queue(QueueError::Invalid(text))) if !group.is_empty() => Err(invalid(text)),
         // An admin client repeats the request after this code, and not after that for a coordinator.

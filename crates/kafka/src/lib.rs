@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `listener`, `connection` | sockets, TLS, frames, the order of responses |
 //! | `session` | one client: its login and its quotas |
-//! | `offer` | the requests and versions of each feature level |
+//! | `supported_apis` | the requests and versions of each feature level |
 //! | `calls` | one file for each family of requests |
 //! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `share_groups` | the members and the sessions of share groups, which are only in memory |
@@ -24,10 +24,10 @@ mod group_configs;
 mod listener;
 mod metrics;
 mod name_pattern;
-mod offer;
 mod requests;
 mod session;
 mod share_groups;
+mod supported_apis;
 mod topic_configs;
 mod topics;
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
-use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
-use liftbridge_pool::{ConnectionPermit, Entrance};
+use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
+use liftbridge_pool::{ConnectionLimiter, ConnectionPermit};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -82,8 +82,9 @@ impl KafkaListener {
     /// Serves a client in this process, which passes every rule. `None` while no client is served yet.
     pub fn serve_local<S: AsyncRead + AsyncWrite>(&self, stream: S) -> Option<impl Future<Output = ()> + use<S>> {
         let context = Arc::clone(self.serving.get()?);
-        let visitor = context.gate.visit(Arrival { protocol: Protocol::Kafka, transport: Transport::Local });
-        Some(serve(tokio::io::split(stream), Session::new(context, visitor, 0, (Ipv4Addr::LOCALHOST, 0).into())))
+        let gate_session =
+            context.gate.visit(ConnectionInfo { protocol: Protocol::Kafka, transport: Transport::Local });
+        Some(serve(tokio::io::split(stream), Session::new(context, gate_session, 0, (Ipv4Addr::LOCALHOST, 0).into())))
     }
 
     /// The addresses on which it listens.
@@ -104,21 +105,21 @@ impl KafkaListener {
             gate,
             stopping: self.stopping.clone(),
         });
-        let entrance = context.gate.entrance(Protocol::Kafka, self.config.connections_max);
-        let reception = Arc::new(Reception {
+        let limiter = context.gate.connection_limiter(Protocol::Kafka, self.config.connections_max);
+        let acceptor = Arc::new(Acceptor {
             context,
             tls: self.tls.clone(),
-            entrance,
+            limiter,
             tasks: self.tasks.clone(),
             cut: self.cut.clone(),
         });
         let (sockets, stopping) = (std::mem::take(&mut self.sockets), self.stopping.clone());
         let serving = Arc::clone(&self.serving);
         let started = self.tasks.spawn(stopping.run_until_cancelled_owned(async move {
-            advertise(&reception.context).await;
-            serving.get_or_init(|| Arc::clone(&reception.context));
+            advertise(&acceptor.context).await;
+            serving.get_or_init(|| Arc::clone(&acceptor.context));
             for (listener, socket) in sockets.into_iter().enumerate() {
-                reception.tasks.spawn(Arc::clone(&reception).accept(listener, socket));
+                acceptor.tasks.spawn(Arc::clone(&acceptor).accept(listener, socket));
             }
         }));
         let _ = timeout(START_TIMEOUT, started).await;
@@ -147,44 +148,45 @@ async fn advertise(context: &Context) {
     }
 }
 
-struct Reception {
+struct Acceptor {
     context: Arc<Context>,
     tls: Option<CurrentTls>,
-    entrance: Entrance,
+    limiter: ConnectionLimiter,
     tasks: TaskTracker,
     cut: CancellationToken,
 }
 
-impl Reception {
+impl Acceptor {
     async fn accept(self: Arc<Self>, listener: usize, socket: TcpListener) {
         let admit = |stream, peer| self.admit(stream, listener, peer);
-        self.context.stopping.run_until_cancelled(self.entrance.accept_each("kafka", &socket, admit)).await;
+        self.context.stopping.run_until_cancelled(self.limiter.accept_each("kafka", &socket, admit)).await;
     }
 
     fn admit(self: &Arc<Self>, stream: TcpStream, listener: usize, peer: SocketAddr) {
         // A client without a place may stay for its login, which can show that it is another user.
         let may_stay = |place: &ConnectionPermit| !place.is_refused() || self.context.gate.heeds_credentials();
-        let Some(place) = self.entrance.arrive(peer.ip()).filter(may_stay) else {
+        let Some(place) = self.limiter.arrive(peer.ip()).filter(may_stay) else {
             return Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
         };
-        let reception = Arc::clone(self);
+        let acceptor = Arc::clone(self);
         self.tasks.spawn(place.turns().clone().take(async move {
-            reception.context.metrics.connections.increment(1.0);
+            acceptor.context.metrics.connections.increment(1.0);
             tokio::select! {
                 biased;
-                () = reception.receive(stream, place.clone(), listener, peer) => {}
+                () = acceptor.receive(stream, place.clone(), listener, peer) => {}
                 () = place.until_over() => {}
-                () = reception.cut.cancelled() => {}
+                () = acceptor.cut.cancelled() => {}
             }
-            reception.context.metrics.connections.decrement(1.0);
+            acceptor.context.metrics.connections.decrement(1.0);
         }));
     }
 
     async fn receive(&self, mut stream: TcpStream, place: ConnectionPermit, listener: usize, peer: SocketAddr) {
         let _ = stream.set_nodelay(true);
         let session = |transport: Transport<'_>| {
-            let visitor = self.context.gate.visit_at(Some(place), Arrival { protocol: Protocol::Kafka, transport });
-            Session::new(Arc::clone(&self.context), visitor, listener, peer)
+            let gate_session =
+                self.context.gate.visit_at(Some(place), ConnectionInfo { protocol: Protocol::Kafka, transport });
+            Session::new(Arc::clone(&self.context), gate_session, listener, peer)
         };
         let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };
         // Boxed, so that connections without TLS do not pay for its state.

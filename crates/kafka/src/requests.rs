@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use liftbridge_kafka_codec::read_length;
-use liftbridge_pool::{Claim, Pace, TooSlow};
+use liftbridge_pool::{Claim, ReadDeadline, TooSlow};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::{timeout, timeout_at};
 
@@ -41,7 +41,7 @@ impl Requests {
     ) -> Result<Option<(Bytes, Claim)>, Closing> {
         let Ok(Ok(length)) = timeout(IDLE_TIME_MAX, read_length(source)).await else { return Ok(None) };
         check_length(length, session)?;
-        let (mut claim, time) = (session.visitor.claim(), session.visitor.request_time());
+        let (mut claim, time) = (session.gate_session.claim(), session.gate_session.request_time());
         let frame = self.read(source, length, &mut claim, time).await?;
         Ok(frame.map(|frame| (frame, claim)))
     }
@@ -53,7 +53,7 @@ impl Requests {
         claim: &mut Claim,
         time: Duration,
     ) -> Result<Option<Bytes>, Closing> {
-        let (mut frame, mut pace) = (Vec::new(), Pace::new(time));
+        let (mut frame, mut read_deadline) = (Vec::new(), ReadDeadline::new(time));
         while let missing @ 1.. = length - frame.len() {
             if frame.len() == frame.capacity() {
                 let shown = frame.len().max(self.largest_bytes.min(REMEMBERED_BYTES_MAX));
@@ -61,16 +61,16 @@ impl Requests {
                 if !claim.try_resize(capacity) {
                     wait_for_room(claim, capacity, time).await?;
                     // The wait was not the client's fault.
-                    pace = Pace::new(time);
+                    read_deadline = ReadDeadline::new(time);
                 }
                 frame.reserve_exact(capacity - frame.len());
             }
-            let read = timeout_at(pace.deadline(), source.read_buf(&mut (&mut frame).limit(missing))).await;
+            let read = timeout_at(read_deadline.deadline(), source.read_buf(&mut (&mut frame).limit(missing))).await;
             let Ok(count @ 1..) = read.map_err(|_| Closing::new("slow", TooSlow::of(claim.owner())))? else {
                 return Ok(None);
             };
             if count < missing {
-                pace.on_bytes(count);
+                read_deadline.on_bytes(count);
             }
             self.largest_bytes = self.largest_bytes.max(frame.len());
         }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::OptionFuture;
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
 use liftbridge_broker::{AgreedStream, Broker};
-use liftbridge_gate::{Caller, Delay, Meter, Need, Pass, Visitor};
+use liftbridge_gate::{Caller, Delay, GateSession, Meter, Need, Pass};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 use tracing::warn;
@@ -19,7 +19,7 @@ use crate::calls::{FetchSession, LatestMoves, Sequences};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::name_pattern::NamePattern;
-use crate::offer::Offer;
+use crate::supported_apis::SupportedApis;
 use crate::topics::{Nodes, topic_name};
 use sasl::Sasl;
 
@@ -73,8 +73,8 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) context: Arc<Context>,
-    pub(crate) visitor: Visitor,
-    pub(crate) offer: Offer,
+    pub(crate) gate_session: GateSession,
+    pub(crate) offer: SupportedApis,
     listener: usize,
     pub(crate) peer: SocketAddr,
     /// The name in the client's last request.
@@ -86,16 +86,16 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(context: Arc<Context>, visitor: Visitor, listener: usize, peer: SocketAddr) -> Self {
+    pub(crate) fn new(context: Arc<Context>, gate_session: GateSession, listener: usize, peer: SocketAddr) -> Self {
         let (client_id, sasl) = Default::default();
-        let offer = Offer::of(&context.broker);
-        Self { context, visitor, offer, listener, peer, client_id, sasl, client: None, closing: None }
+        let offer = SupportedApis::of(&context.broker);
+        Self { context, gate_session, offer, listener, peer, client_id, sasl, client: None, closing: None }
     }
 
     /// Whether the client has not shown yet that it may do anything.
     pub(crate) fn is_stranger(&self) -> bool {
         self.client.is_none()
-            && self.visitor.identity().is_anonymous()
+            && self.gate_session.identity().is_anonymous()
             && self.context.gate.mode() == AccessMode::Enforce
     }
 
@@ -114,7 +114,7 @@ impl Session {
         let client = match self.client.take() {
             Some(client) => client,
             None => {
-                let caller = self.visitor.caller(None, Some(&self.client_id)).await.map_err(refused)?;
+                let caller = self.gate_session.caller(None, Some(&self.client_id)).await.map_err(refused)?;
                 let mut client = self.client_of(caller);
                 // Otherwise the first request of each new connection would pass.
                 self.context.stopping.run_until_cancelled(OptionFuture::from(client.delay.take())).await;

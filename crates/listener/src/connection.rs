@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use liftbridge_auth::Identity;
-use liftbridge_gate::{Arrival, Gate, Protocol, Visitor};
+use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol};
 use liftbridge_pool::ConnectionPermit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -23,7 +23,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::lifetime::FAREWELL_TIME_MAX;
 use crate::ping_watch::PingWatch;
-use crate::valve::{Valve, ValveHandle};
+use crate::read_throttle::{ReadThrottle, ThrottleHandle};
 
 /// How many bytes a client must send within [`OPENING_TIME_MAX`]. This is the length of the HTTP/2 preface.
 const OPENING_BYTES: usize = HTTP2_PREFACE.len();
@@ -61,7 +61,7 @@ pub struct Connection {
     pings: Option<PingWatch>,
     /// `None` on the local socket.
     place: Option<ConnectionPermit>,
-    valve: Valve,
+    throttle: ReadThrottle,
 }
 
 struct Opening {
@@ -101,7 +101,14 @@ impl Connection {
         let deadline = Box::pin(tokio::time::sleep(OPENING_TIME_MAX));
         let stopping = Box::pin(stopping.cancelled_owned());
         let opening = Some(Opening { bytes_missing: OPENING_BYTES, deadline, stopping });
-        Self { transport, opening, farewell: None, pings: Some(PingWatch::new()), place: None, valve: Valve::default() }
+        Self {
+            transport,
+            opening,
+            farewell: None,
+            pings: Some(PingWatch::new()),
+            place: None,
+            throttle: ReadThrottle::default(),
+        }
     }
 
     /// The same connection with this place at its listener.
@@ -109,14 +116,14 @@ impl Connection {
         Self { place: Some(place), ..self }
     }
 
-    /// The valve that decides when it is read.
-    pub fn valve(&self) -> ValveHandle {
-        self.valve.handle.clone()
+    /// The throttle that decides when it is read.
+    pub fn throttle(&self) -> ThrottleHandle {
+        self.throttle.handle.clone()
     }
 
-    fn poll_through_valve(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_throttled(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let bytes_max =
-            ready!(self.valve.poll_open(context, self.place.as_ref().is_some_and(ConnectionPermit::is_stranger)));
+            ready!(self.throttle.poll_open(context, self.place.as_ref().is_some_and(ConnectionPermit::is_stranger)));
         let filled_before = buffer.filled().len();
         let mut read =
             |buffer: &mut ReadBuf<'_>| on_stream!(&mut self.transport, |it| Pin::new(it).poll_read(context, buffer));
@@ -128,11 +135,11 @@ impl Connection {
         } else {
             ready!(read(buffer))?;
         }
-        Poll::Ready(self.valve.on_read(buffer.filled().len() - filled_before))
+        Poll::Ready(self.throttle.on_read(buffer.filled().len() - filled_before))
     }
 
     fn note_written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        self.valve.on_write(written.is_pending());
+        self.throttle.on_write(written.is_pending());
         if let (Some(pings), Poll::Ready(Ok(bytes))) = (&mut self.pings, &written) {
             pings.on_written(*bytes);
         }
@@ -172,13 +179,13 @@ impl Connection {
     }
 
     /// Presents a client's connection to the gate.
-    pub fn visit(&self, gate: &Gate, protocol: Protocol) -> Visitor {
+    pub fn visit(&self, gate: &Gate, protocol: Protocol) -> GateSession {
         let transport = match &self.transport {
             Transport::Plain(_, peer) => liftbridge_gate::Transport::Plain(*peer),
             Transport::Encrypted(_, peer) => liftbridge_gate::Transport::Tls(*peer, self.certificate()),
             Transport::Local(_) => liftbridge_gate::Transport::Local,
         };
-        gate.visit_at(self.place.clone(), Arrival { protocol, transport })
+        gate.visit_at(self.place.clone(), ConnectionInfo { protocol, transport })
     }
 }
 
@@ -186,7 +193,7 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled_before = buffer.filled().len();
-        let read = this.poll_through_valve(context, buffer);
+        let read = this.poll_throttled(context, buffer);
         if let Some(opening) = &mut this.opening {
             let expected = &HTTP2_PREFACE[OPENING_BYTES - opening.bytes_missing..];
             this.pings

@@ -4,7 +4,7 @@
 //! | room | job |
 //! |---|---|
 //! | `listener`, `local_socket`, `tls` | from an address to an accepted connection |
-//! | `connection`, `valve`, `ping_watch` | when a connection is read, and when it counts as dead |
+//! | `connection`, `read_throttle`, `ping_watch` | when a connection is read, and when it counts as dead |
 //! | `http2`, `counted_answer` | what the calls of a connection may hold |
 //! | `deadline`, `trace_headers` | the headers that mean the same at every listener |
 //! | `lifetime` | the steps of a stop |
@@ -18,11 +18,11 @@ mod listener;
 mod local_socket;
 mod metrics;
 mod ping_watch;
+mod read_throttle;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod tls;
 mod trace_headers;
-mod valve;
 
 pub use connection::Connection;
 pub use counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
@@ -33,6 +33,6 @@ pub use listener::{BindError, Listener, ListenerConfig, Serve};
 pub use local_socket::LocalSocket;
 pub use metrics::{Counted, describe_metrics};
 pub use ping_watch::{Backlog, PING_INTERVAL, PING_TIME_MAX};
+pub use read_throttle::{Hold, ThrottleHandle};
 pub use tls::{ClientAuthorities, Credentials, HttpFlavor, Tls, TlsError, TlsFiles, key_pair_error, verifier};
 pub use trace_headers::{StoredContext, carried};
-pub use valve::{Hold, ValveHandle};

@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use hyper_util::server::graceful::GracefulConnection;
-use liftbridge_gate::Visitor;
+use liftbridge_gate::GateSession;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::valve::ValveHandle;
+use crate::read_throttle::ThrottleHandle;
 
 /// How long the server waits for the other end to close a connection, once the server is stopping and no request is
 /// running. A live client closes it within one round trip, and learns which of its requests the server has not seen.
@@ -58,17 +58,17 @@ impl Lifetime {
     /// The error that broke the connection.
     pub async fn until_dismissed<C: GracefulConnection>(
         &self,
-        visitor: &Visitor,
-        valve: &ValveHandle,
+        gate_session: &GateSession,
+        throttle: &ThrottleHandle,
         connection: C,
         requests: &TaskTracker,
     ) -> Result<(), C::Error> {
-        let Some(place) = visitor.place() else { return self.until_stopped(connection, requests).await };
+        let Some(place) = gate_session.place() else { return self.until_stopped(connection, requests).await };
         let refused_for = async |time| {
-            if visitor.is_refused() {
+            if gate_session.is_refused() {
                 sleep(time).await;
             }
-            if !visitor.is_refused() {
+            if !gate_session.is_refused() {
                 std::future::pending::<()>().await;
             }
         };
@@ -77,7 +77,7 @@ impl Lifetime {
                 () = self.stopping.cancelled() => {}
                 () = refused_for(REFUSED_TIME) => {}
                 // Probes of health need no login, so their end is not worth a line in the log.
-                () = place.until_late() => if !valve.has_had_call() {
+                () = place.until_late() => if !throttle.has_had_call() {
                     place.report_late();
                 }
             }

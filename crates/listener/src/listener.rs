@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_pool::Entrance;
+use liftbridge_pool::ConnectionLimiter;
 use metrics::{counter, gauge};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -59,7 +59,7 @@ pub struct ListenerConfig {
     /// What its clients speak.
     pub flavor: HttpFlavor,
     /// The places of its connections.
-    pub entrance: Entrance,
+    pub limiter: ConnectionLimiter,
     /// Whether its connections take turns on the processors. Those of other servers do not.
     pub takes_turns: bool,
     /// The text for a client that gets no place, before its connection is closed. Only without encryption.
@@ -95,13 +95,13 @@ impl Listener {
         let admit = |stream, peer| self.admit(stream, peer, &lifetime, &server);
         lifetime
             .stopping
-            .run_until_cancelled(self.config.entrance.accept_each(self.config.name, &self.tcp, admit))
+            .run_until_cancelled(self.config.limiter.accept_each(self.config.name, &self.tcp, admit))
             .await;
     }
 
     fn admit(&self, stream: TcpStream, peer: SocketAddr, lifetime: &Lifetime, server: &impl Serve) {
         let name = self.config.name;
-        let Some(place) = self.config.entrance.arrive(peer.ip()) else {
+        let Some(place) = self.config.limiter.arrive(peer.ip()) else {
             count_refused(name);
             if self.config.tls.is_none() {
                 // Best effort: a client whose socket is full does not get this.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use liftbridge_broker::Broker;
 
 use crate::headers;
-use crate::intake::Published;
+use crate::message_sink::Published;
 use crate::network::Network;
 use crate::own_messages::{OwnMessagesAtEndpoint, is_of_other_cluster};
 use crate::questions::Questions;

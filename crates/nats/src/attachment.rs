@@ -11,26 +11,27 @@
 //!
 //! There are two connections:
 //!
-//! - One task ([`feeds`]) has a connection for all subscriptions: those of partitions, and those by which servers
+//! - The task [`message_connection`] has all subscriptions: those of partitions, and those by which servers
 //!   of the cluster ask each other questions ([`mailboxes`]).
 //! - Messages go out over the connection of the client library ([`outbox`]). It has no subscriptions: the library
 //!   closes the connection when it gets a message that it cannot parse, and any publisher can send one.
 
 mod answers;
 mod arrivals;
+mod command_buffer;
 mod config;
 mod connect;
+mod connection_state;
 mod credentials;
 mod destination;
 mod dial;
 mod dialer;
 mod discovery;
 mod errors;
-mod feeds;
 mod lending;
-mod link;
 mod login;
 mod mailboxes;
+mod message_connection;
 mod metrics;
 mod outbox;
 mod outside;
@@ -38,7 +39,6 @@ mod reached;
 mod server_line;
 mod servers;
 mod subscriptions;
-mod talk;
 mod tls;
 mod unattached;
 
@@ -50,14 +50,14 @@ use async_nats::Client;
 use liftbridge_broker::Broker;
 use tokio::task::JoinSet;
 
-use crate::audience::NatsAudience;
+use crate::external_subscribers::NatsSubscribers;
 use crate::questions::Questions;
 use crate::tunnels::Tunnels;
 use arrivals::Arrivals;
+use connection_state::ConnectionState;
 use dialer::{Dialer, DirectDialer};
-use feeds::Feeds;
-use link::Link;
 use mailboxes::Mailboxes;
+use message_connection::MessageConnection;
 use outbox::Outbox;
 use outside::Outside;
 use reached::Reached;
@@ -70,7 +70,7 @@ pub use unattached::UnattachedServer;
 /// A broker's attachment to NATS servers. Dropping it ends the attachment at once.
 pub struct Attachment {
     client: Client,
-    link: Arc<Link>,
+    connection_state: Arc<ConnectionState>,
     outbox: Arc<Outbox>,
     reached: Reached,
     tasks: JoinSet<()>,
@@ -92,27 +92,33 @@ impl Attachment {
         tunnels: Option<Arc<Tunnels>>,
     ) -> Result<Self, AttachError> {
         let name = format!("LIFT.{}.{}", config.namespace, broker.id());
-        let link = Arc::new(Link::new(config.servers.join(", ")));
-        let told = Arc::clone(&link);
+        let connection_state = Arc::new(ConnectionState::new(config.servers.join(", ")));
+        let told = Arc::clone(&connection_state);
         let client = connect::connect(config, &name, move |event| told.on_event(event)).await?;
         let cluster_id: Arc<str> = broker.cluster_id().into();
         let outbox = Arc::new(Outbox::new(client.clone(), Arc::clone(&cluster_id)));
-        let reached = Reached::new(broker.publishing().listeners());
-        let outside = Outside::new(&config.namespace, broker, &client, &link, &outbox, &reached);
+        let reached = Reached::new(broker.publishing().subject_subscribers());
+        let outside = Outside::new(&config.namespace, broker, &client, &connection_state, &outbox, &reached);
         let network = Arc::new(outside);
         let mut mailboxes = Mailboxes::default();
         let [members, questions, answers] =
             [Questions::new(&config.namespace).members(), network.own_question(), network.answer_subject()]
                 .map(|subject| mailboxes.open(subject));
-        broker.publishing().attach(Arc::new(NatsAudience::new(network.clone())));
+        broker.publishing().attach(Arc::new(NatsSubscribers::new(network.clone())));
 
         let arrivals = Arrivals::new(broker.clone(), network.clone(), Arc::clone(&cluster_id));
         let dialer = Dialer::Direct(DirectDialer::new(config, name)?);
-        let feeds =
-            Feeds::new(dialer, Arc::clone(&cluster_id), Arc::clone(&link), reached.clone(), arrivals, mailboxes);
+        let message_connection = MessageConnection::new(
+            dialer,
+            Arc::clone(&cluster_id),
+            Arc::clone(&connection_state),
+            reached.clone(),
+            arrivals,
+            mailboxes,
+        );
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&outbox).run());
-        tasks.spawn(feeds.run());
+        tasks.spawn(message_connection.run());
         tasks.spawn(outside::answer_questions(reached.clone(), network.clone(), questions));
         tasks.spawn(outside::take_answers(network, answers));
         if let Some(tunnels) = tunnels {
@@ -123,7 +129,7 @@ impl Attachment {
         let namespace = config.namespace.clone();
         let (heard, sent) = (reached.clone(), Arc::clone(&outbox));
         tasks.spawn(discovery::answer(members, heard, client.clone(), sent, namespace, cluster_id, address));
-        Ok(Self { client, link, outbox, reached, tasks })
+        Ok(Self { client, connection_state, outbox, reached, tasks })
     }
 
     /// Waits for at most `timeout` until messages that are published at the NATS servers reach the partitions led
@@ -134,7 +140,7 @@ impl Attachment {
 
     /// Why there is no connection, or which partition gets no messages over it; `None` = all is well.
     pub fn trouble(&self) -> Option<String> {
-        self.link.trouble()
+        self.connection_state.trouble()
     }
 
     /// Ends the attachment. First waits for at most `timeout` until the messages that are waiting have been sent.
@@ -144,7 +150,7 @@ impl Attachment {
             // This fails only if the connection has ended. Then nothing is left to send.
             let _ = self.client.flush().await;
         };
-        if self.link.is_connected() && tokio::time::timeout(timeout, sent).await.is_err() {
+        if self.connection_state.is_connected() && tokio::time::timeout(timeout, sent).await.is_err() {
             tracing::warn!("not everything was sent to the NATS servers");
         }
         self.tasks.shutdown().await;
@@ -153,6 +159,6 @@ impl Attachment {
 
 impl fmt::Debug for Attachment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Attachment").field("link", &self.link).finish_non_exhaustive()
+        f.debug_struct("Attachment").field("link", &self.connection_state).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,7 @@
 //! use it.
 //!
 //! It has the listener and the clients, and delivers messages between clients here and at the cluster's other
-//! servers. An [`Intake`](crate::Intake) hands the messages to streams.
+//! servers. A [`MessageSink`](crate::MessageSink) hands the messages to streams.
 //!
 //! This is our own implementation because no library was found to build on. The one maintained crate for the
 //! protocol, `watermelon-proto`, is the client's half: it parses what servers send and writes what clients send.
@@ -12,10 +12,10 @@ mod client_options;
 mod config;
 mod connect_urls;
 mod connection;
-mod demands;
 mod dispatcher;
 mod info;
 mod listener;
+mod login_requirements;
 mod message;
 mod metrics;
 mod neighbours;
@@ -50,17 +50,17 @@ use tokio_util::task::TaskTracker;
 pub use authorization::{Authorization, EndpointSecret, EndpointUser};
 pub use config::{EndpointConfig, EndpointLimits, EndpointTls, HandshakeFirst};
 pub use connect_urls::AdvertisedAddress;
-pub use listener::IntakeOfClient;
+pub use listener::SinkFactory;
 pub use permissions::{Permissions, SubjectRules};
 
 use crate::Network;
 use crate::log_throttle::LogThrottle;
 use connect_urls::ConnectUrls;
 use connection::ConnectionRules;
-use demands::Demands;
 use dispatcher::Dispatch;
 use info::Info;
-use listener::Reception;
+use listener::Acceptor;
+use login_requirements::LoginRequirements;
 use metrics::Traffic;
 use neighbours::Neighbours;
 use neighbours::inbox::NeighbourInbox;
@@ -141,15 +141,15 @@ impl Endpoint {
     }
 
     /// Begins to accept clients. They are told the server's id and the cluster's id. Each client's messages go to
-    /// its own intake. Does nothing when called a second time.
-    pub fn serve(&mut self, server_id: &str, cluster_id: &str, intake: IntakeOfClient) {
+    /// its own sink. Does nothing when called a second time.
+    pub fn serve(&mut self, server_id: &str, cluster_id: &str, sink: SinkFactory) {
         let Some(listener) = self.listener.take() else { return };
         let limits = self.config.limits;
         self.terms.change(|terms| {
             terms.info.call(server_id, cluster_id);
             true
         });
-        let reception = Reception {
+        let acceptor = Acceptor {
             terms: Arc::clone(&self.terms),
             limits,
             session: Arc::new(SessionConfig {
@@ -161,22 +161,22 @@ impl Endpoint {
             rules: Arc::clone(&self.rules),
             dispatch: self.dispatch.clone(),
             budget: shared_budget::for_deliveries(limits.delivery_bytes_max),
-            intake,
-            entrance: self.gate.entrance(Protocol::Nats, limits.connections_max),
+            sink,
+            limiter: self.gate.connection_limiter(Protocol::Nats, limits.connections_max),
             client_count: AtomicU64::new(0),
             slow_told: LogThrottle::default(),
         };
-        self.tasks.spawn(Arc::new(reception).run(listener, self.tasks.clone()));
+        self.tasks.spawn(Arc::new(acceptor).run(listener, self.tasks.clone()));
     }
 
     /// Changes the users and the TLS settings. Clients that the new settings do not admit are disconnected. Clients
     /// whose permissions change are disconnected as well and have to connect again. A warning names each requirement
     /// that is dropped: a password or token, TLS, or a client certificate.
     pub fn readmit(&self, authorization: Authorization, tls: Option<EndpointTls>) {
-        let now = Demands::of(&authorization, tls.as_ref());
+        let now = LoginRequirements::of(&authorization, tls.as_ref());
         let mut dropped = Vec::new();
         self.terms.change(|terms| {
-            dropped = Demands::of(&terms.authorization, terms.tls.as_ref()).dropped(now);
+            dropped = LoginRequirements::of(&terms.authorization, terms.tls.as_ref()).dropped(now);
             terms.info.ask_for(&authorization, tls.as_ref());
             (terms.authorization, terms.tls) = (authorization, tls);
             true

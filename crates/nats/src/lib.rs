@@ -11,19 +11,19 @@ mod arrival;
 mod atomic_batches;
 mod attached_servers;
 mod attachment;
-mod audience;
 mod dropped;
 mod endpoint;
 pub mod envelope;
+mod external_subscribers;
 mod headers;
 mod input;
-mod intake;
 mod log_throttle;
+mod message_sink;
 mod network;
 mod own_messages;
 mod questions;
 mod sender;
-mod subject_intake;
+mod subject_sink;
 #[cfg(test)]
 mod testing;
 mod tunnels;
@@ -35,13 +35,13 @@ pub use attached_servers::AttachedServers;
 pub use attachment::{
     AttachError, Attachment, AttachmentConfig, Credentials, NatsDiscovery, Secret, TlsFiles, UnattachedServer,
 };
-pub use audience::NatsAudience;
 pub use endpoint::{
     AdvertisedAddress, Authorization, Endpoint, EndpointConfig, EndpointError, EndpointLimits, EndpointSecret,
-    EndpointTls, EndpointUser, HandshakeFirst, IntakeOfClient, Permissions, SubjectRules,
+    EndpointTls, EndpointUser, HandshakeFirst, Permissions, SinkFactory, SubjectRules,
 };
-pub use intake::{Forbidden, Intake, Published, Waiting};
+pub use external_subscribers::NatsSubscribers;
+pub use message_sink::{Forbidden, MessageSink, Published, Waiting};
 pub use network::Network;
 pub use sender::Sender;
-pub use subject_intake::SubjectIntake;
+pub use subject_sink::SubjectSink;
 pub use tunnels::Tunnels;

@@ -10,10 +10,10 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// Counts an event until it may be logged again.
 #[derive(Debug, Default)]
-pub(crate) struct LogThrottle(Mutex<Untold>);
+pub(crate) struct LogThrottle(Mutex<Suppressed>);
 
 #[derive(Debug, Default)]
-struct Untold {
+struct Suppressed {
     count: u64,
     told_at: Option<Instant>,
 }
@@ -21,13 +21,13 @@ struct Untold {
 impl LogThrottle {
     /// Counts one event at `now`. If it is time to log again, returns the number of events since the last log line.
     pub(crate) fn count(&self, now: Instant) -> Option<u64> {
-        let mut untold = self.0.lock();
-        untold.count += 1;
-        if untold.told_at.is_some_and(|told_at| now < told_at + PAUSE) {
+        let mut suppressed = self.0.lock();
+        suppressed.count += 1;
+        if suppressed.told_at.is_some_and(|told_at| now < told_at + PAUSE) {
             return None;
         }
-        untold.told_at = Some(now);
-        Some(std::mem::take(&mut untold.count))
+        suppressed.told_at = Some(now);
+        Some(std::mem::take(&mut suppressed.count))
     }
 }
 

@@ -7,7 +7,7 @@ use liftbridge_broker::SubjectMessage;
 use liftbridge_gate::{Caller, Delay, Need, Pass};
 
 use crate::endpoint::Permissions;
-use crate::intake::Forbidden;
+use crate::message_sink::Forbidden;
 
 /// The publisher of a connection's messages.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use liftbridge_auth::{AccessChange, Authorized, Rule};
 use liftbridge_broker::{Broker, BrokerConfig, CreateStream, ReplicationFactor};
 use liftbridge_commitlog::MemoryVolume;
-use liftbridge_gate::{Arrival, Gate, Protocol, Transport, Visitor};
+use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol, Transport};
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, Subject};
 use parking_lot::Mutex;
 
@@ -68,13 +68,16 @@ pub(crate) fn open_gate() -> Gate {
 }
 
 /// A connection from this machine.
-pub(crate) fn visitor(gate: &Gate) -> Visitor {
-    gate.visit(Arrival { protocol: Protocol::Nats, transport: Transport::Plain(SocketAddr::from(([127, 0, 0, 1], 1))) })
+pub(crate) fn gate_session(gate: &Gate) -> GateSession {
+    gate.visit(ConnectionInfo {
+        protocol: Protocol::Nats,
+        transport: Transport::Plain(SocketAddr::from(([127, 0, 0, 1], 1))),
+    })
 }
 
 /// An anonymous client with these permissions at the endpoint.
 pub(crate) fn sender(gate: &Gate, permissions: Permissions) -> Sender {
-    Sender::new(&visitor(gate).caller(None, None).now_or_never().unwrap().unwrap(), Arc::new(permissions))
+    Sender::new(&gate_session(gate).caller(None, None).now_or_never().unwrap().unwrap(), Arc::new(permissions))
 }
 
 /// A rule that allows an action on a subject.

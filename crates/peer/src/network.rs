@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{PeerFrames, Peers};
 use liftbridge_listener::{BindError, HttpFlavor, Lifetime, Listener, ListenerConfig};
-use liftbridge_pool::{Entrance, Purpose};
+use liftbridge_pool::{ConnectionLimiter, Purpose};
 
 use crate::dial::Dialer;
 use crate::greeting::GreetingService;
@@ -60,7 +60,7 @@ impl PeerNetwork {
         let listener_config = ListenerConfig {
             name: "peer",
             flavor: HttpFlavor::Http2,
-            entrance: Entrance::by_address(CONNECTIONS, config.connections_max),
+            limiter: ConnectionLimiter::by_address(CONNECTIONS, config.connections_max),
             takes_turns: false,
             refusal: b"",
             tls: config.tls.as_ref().map(|tls| tls.listening()),

@@ -8,22 +8,22 @@
 //! |---|---|
 //! | `ledger` | who holds how much, who waits, and who is served next |
 //! | `pool`, `claim` | a pool, and what one request holds of it |
-//! | `entrance` | the connections of one listener, before and after their login |
-//! | `pace` | the deadline of a request that has not arrived completely |
-//! | `turns` | the processors: one user's ready tasks do not queue in front of all others |
+//! | `connection_limiter` | the connections of one listener, before and after their login |
+//! | `read_deadline` | the deadline of a request that has not arrived completely |
+//! | `scheduler` | the processors: one user's ready tasks do not queue in front of all others |
 //! | `compute` | the threads for work whose cost a client chooses |
 
 mod claim;
 mod compute;
-mod entrance;
+mod connection_limiter;
 mod ledger;
-mod pace;
 mod pool;
-mod turns;
+mod read_deadline;
+mod scheduler;
 
 pub use claim::{ALLOWANCE_BYTES, Allowance, Claim};
 pub use compute::{ComputePool, TimeSlice};
-pub use entrance::{ACCEPT_RETRY, ConnectionPermit, Entrance, EntranceConfig};
-pub use pace::{Pace, TooSlow};
+pub use connection_limiter::{ACCEPT_RETRY, ConnectionLimiter, ConnectionLimits, ConnectionPermit};
 pub use pool::{Full, Pool, Purpose, describe_metrics};
-pub use turns::{InTurns, Lanes, Turns};
+pub use read_deadline::{ReadDeadline, TooSlow};
+pub use scheduler::{FairScheduler, Scheduled, SchedulerHandle};

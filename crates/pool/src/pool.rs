@@ -44,28 +44,29 @@ pub struct Full(Purpose);
 #[derive(Debug)]
 pub(crate) struct Refusals {
     purpose: Purpose,
-    untold: Mutex<Untold>,
+    suppressed: Mutex<Suppressed>,
 }
 
 #[derive(Debug, Default)]
-struct Untold {
+struct Suppressed {
     count: u64,
     told_at: Option<Instant>,
 }
 
 impl Refusals {
     pub(crate) const fn new(purpose: Purpose) -> Self {
-        Self { purpose, untold: Mutex::new(Untold { count: 0, told_at: None }) }
+        Self { purpose, suppressed: Mutex::new(Suppressed { count: 0, told_at: None }) }
     }
 
     pub(crate) fn add(&self, owner: Option<&Owner>) {
         let Purpose { label, refusal } = self.purpose;
         counter!(REFUSED, "limit" => label).increment(1);
-        let mut untold = self.untold.lock();
-        untold.count += 1;
-        if untold.told_at.is_none_or(|told_at| told_at.elapsed() >= LOG_PAUSE) {
-            let count = std::mem::replace(&mut *untold, Untold { count: 0, told_at: Some(Instant::now()) }).count;
-            drop(untold);
+        let mut suppressed = self.suppressed.lock();
+        suppressed.count += 1;
+        if suppressed.told_at.is_none_or(|told_at| told_at.elapsed() >= LOG_PAUSE) {
+            let count =
+                std::mem::replace(&mut *suppressed, Suppressed { count: 0, told_at: Some(Instant::now()) }).count;
+            drop(suppressed);
             tracing::warn!(limit = label, client = owner.map(Owner::as_str), count, "a client is refused: {refusal}");
         }
     }

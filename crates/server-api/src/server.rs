@@ -57,7 +57,7 @@ impl Server {
         let grpc_config = ListenerConfig {
             name: "grpc",
             flavor: HttpFlavor::Http2,
-            entrance: config.gate.entrance(Protocol::Grpc, config.connections_max),
+            limiter: config.gate.connection_limiter(Protocol::Grpc, config.connections_max),
             takes_turns: true,
             refusal: b"",
             tls: config.tls.clone(),

@@ -53,7 +53,7 @@ struct GroupArguments {
 }
 
 /// The group that a command is about.
-enum Meant {
+enum ResolvedGroup {
     /// One of Liftbridge's groups. It may not exist.
     Own,
     /// A group of Kafka's clients. `None` if it does not exist.
@@ -63,13 +63,16 @@ enum Meant {
 impl GroupArguments {
     /// Without `--kafka`, a name means Kafka's group only if Liftbridge's clients have none. If that is not known, this
     /// fails, so that no command creates a second group of the name.
-    async fn meant(&self, client: &Client) -> Result<Meant, Failure> {
+    async fn resolve(&self, client: &Client) -> Result<ResolvedGroup, Failure> {
         let Self { group, kafka } = self;
         if *kafka {
-            return Ok(Meant::Kafka(client.describe_kafka_group(group).await?));
+            return Ok(ResolvedGroup::Kafka(client.describe_kafka_group(group).await?));
         }
         if client.describe_group(group).await?.is_none() && client.list_group_positions(group).await?.is_empty() {
-            return Ok(client.describe_kafka_group(group).await?.map_or(Meant::Own, |it| Meant::Kafka(Some(it))));
+            return Ok(client
+                .describe_kafka_group(group)
+                .await?
+                .map_or(ResolvedGroup::Own, |it| ResolvedGroup::Kafka(Some(it))));
         }
         if let Ok(Ok(Some(_))) = tokio::time::timeout(NAMESAKE_TIMEOUT, client.describe_kafka_group(group)).await {
             note!(
@@ -77,15 +80,15 @@ impl GroupArguments {
                 printable(group)
             );
         }
-        Ok(Meant::Own)
+        Ok(ResolvedGroup::Own)
     }
 
     /// The Kafka group, if that is the one that is meant.
     async fn kafka_group(&self, client: &Client) -> Result<Option<KafkaGroupInfo>, Failure> {
-        match self.meant(client).await? {
-            Meant::Own => Ok(None),
-            Meant::Kafka(None) => Err(Failure::NoSuchGroup { group: self.group.clone() }),
-            Meant::Kafka(found) => Ok(found),
+        match self.resolve(client).await? {
+            ResolvedGroup::Own => Ok(None),
+            ResolvedGroup::Kafka(None) => Err(Failure::NoSuchGroup { group: self.group.clone() }),
+            ResolvedGroup::Kafka(found) => Ok(found),
         }
     }
 }

@@ -32,11 +32,11 @@ impl AdminCalls<'_> {
     /// # Errors
     /// See [`MoveReplicasError`].
     pub async fn move_replicas(self, request: Authorized<MoveReplicas>) -> Result<Vec<ReplicaMove>, MoveReplicasError> {
-        let MoveReplicas { change, is_trial } = request.into_request();
+        let MoveReplicas { change, is_dry_run } = request.into_request();
         let command = self.command_for(change)?;
         let moves =
             rehearse(&self.node.member.metadata.state(), command.clone()).map_err(MoveReplicasError::Refused)?;
-        if !is_trial {
+        if !is_dry_run {
             self.broker.reach(command).await.map_err(|error| match error {
                 NotAgreed::Unavailable(reason) => MoveReplicasError::Metadata(reason),
                 NotAgreed::Rejected(rejection) => MoveReplicasError::Refused(rejection),

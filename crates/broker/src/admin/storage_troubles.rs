@@ -47,7 +47,7 @@ impl Node {
             schema_trouble: self.schema_trouble(),
             link_trouble: self.link_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
-            network_trouble: self.audience.get().and_then(|audience| audience.trouble()),
+            network_trouble: self.external.get().and_then(|external| external.trouble()),
             offline_count,
             damaged_count,
             replicas: listed.collect(),

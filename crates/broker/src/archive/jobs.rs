@@ -20,7 +20,7 @@ const READ_BYTES: usize = 1024 * 1024;
 
 /// What was asked of a round.
 #[derive(Debug, Default)]
-pub(super) struct Orders {
+pub(super) struct RoundRequest {
     pub(super) is_backup: bool,
     pub(super) damaged: BTreeSet<ObjectId>,
 }
@@ -80,7 +80,7 @@ impl Led {
         &mut self,
         round: &mut Round<'_>,
         node: &Node,
-        orders: &Orders,
+        orders: &RoundRequest,
     ) -> Result<Progress, ArchiveError> {
         let Some((name, agreed, stream)) = self.agreed(node) else { return Ok(Progress::Done) };
         let (settings, seen) = (self.stream.settings.clone(), self.replica.published_state().seen());

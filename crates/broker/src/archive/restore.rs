@@ -66,7 +66,7 @@ pub struct Restore {
     pub mode: RestoreMode,
     /// Whether the old schemas are left out, and checked streams are created all the same.
     pub ignores_schemas: bool,
-    /// Whether nothing is changed.
+    /// Whether it is a dry run. Audit records have the names of these fields, so they stay.
     pub is_trial: bool,
 }
 

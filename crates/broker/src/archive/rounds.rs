@@ -13,7 +13,7 @@ use liftbridge_tiered_storage::{ArchiveError, Committer, Folder, OBJECT_BYTES_TA
 use liftbridge_types::ArchiveWriter;
 use tokio::time::Instant;
 
-use super::jobs::{Led, Orders, Progress, led_here};
+use super::jobs::{Led, Progress, RoundRequest, led_here};
 use crate::archive_access::Task;
 use crate::broker::Broker;
 use crate::node::Node;
@@ -133,12 +133,12 @@ impl Uploader {
         if Instant::now() >= self.next_round
             && let Some(mut open) = if is_whole { Some(led_here(node)) } else { busy_partitions(node) }
         {
-            self.upload_and_note(node, &mut open, &Orders::default(), is_whole).await;
+            self.upload_and_note(node, &mut open, &RoundRequest::default(), is_whole).await;
         }
     }
 
     /// Uploads the rest of a backup. Regular rounds go on meanwhile, or one producer could fill the disks.
-    async fn await_transactions(&mut self, node: &Node, mut open: Vec<Led>, orders: &Orders) -> Option<String> {
+    async fn await_transactions(&mut self, node: &Node, mut open: Vec<Led>, orders: &RoundRequest) -> Option<String> {
         let (began, mut last_whole) = (Instant::now(), Instant::now());
         while !open.is_empty() {
             if began.elapsed() > TRANSACTION_TIMEOUT {
@@ -160,7 +160,7 @@ impl Uploader {
         &mut self,
         node: &Node,
         open: &mut Vec<Led>,
-        orders: &Orders,
+        orders: &RoundRequest,
         is_whole: bool,
     ) -> Option<String> {
         let (access, began) = (&node.replicas.archive, Instant::now());
@@ -177,16 +177,16 @@ impl Uploader {
     }
 
     /// See [`upload`].
-    async fn upload(&mut self, node: &Node, open: &mut Vec<Led>, orders: &Orders) -> Option<String> {
+    async fn upload(&mut self, node: &Node, open: &mut Vec<Led>, orders: &RoundRequest) -> Option<String> {
         let (uploads, _) = self.announced.as_mut().expect("a process uploads only after it has announced itself");
         upload(node, uploads, open, orders).await.unwrap_or_else(|error| Some(error.to_string()))
     }
 }
 
 /// The newest request that this broker has not answered.
-fn open_request(node: &Node) -> Option<(liftbridge_metadata_raft::LogIndex, Orders)> {
+fn open_request(node: &Node) -> Option<(liftbridge_metadata_raft::LogIndex, RoundRequest)> {
     let state = node.member.metadata.state();
-    let (archive, mut orders) = (state.archive(), Orders::default());
+    let (archive, mut orders) = (state.archive(), RoundRequest::default());
     let answered = archive.uploaders.get(&node.member.id)?.answer.request;
     orders.is_backup = archive.backup_requested > answered;
     orders.damaged.extend(archive.damaged.iter().filter(|_| archive.mending_requested > answered));
@@ -216,7 +216,7 @@ async fn upload(
     node: &Node,
     uploads: &mut Uploads,
     open: &mut Vec<Led>,
-    orders: &Orders,
+    orders: &RoundRequest,
 ) -> Result<Option<String>, ArchiveError> {
     let (mut round, deadline) = (uploads.begin(node), Instant::now() + LEADER_TIMEOUT);
     let mut held_back = Vec::new();

@@ -64,7 +64,7 @@ impl StreamCalls<'_> {
             })
         })?;
         self.await_in_sync(&name).await;
-        self.await_audience(&name).await;
+        self.await_external_subscribers(&name).await;
         Ok(())
     }
 }

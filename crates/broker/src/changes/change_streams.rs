@@ -50,7 +50,7 @@ impl StreamCalls<'_> {
         self.broker.check_level(command.feature_level())?;
         self.create_with_new_servers(command).await.map_err(create_refused)?;
         self.await_in_sync(&created).await;
-        self.await_audience(&created).await;
+        self.await_external_subscribers(&created).await;
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl StreamCalls<'_> {
         if was_free(&name) && self.broker.agreed(&name).is_some() && self.broker.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
-        let (name, partitions) = self.meant(&name, &partitions)?;
+        let (name, partitions) = self.resolve_partitions(&name, &partitions)?;
         let (resume_all, at) = (Some(resume_all), self.node.replicas.clock.now());
         self.change(Command::PauseStream(metadata::PauseStream { name, partitions, resume_all, at })).await
     }
@@ -119,7 +119,7 @@ impl StreamCalls<'_> {
         if readonly && self.broker.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
-        let (name, partitions) = self.meant(&name, &partitions)?;
+        let (name, partitions) = self.resolve_partitions(&name, &partitions)?;
         let at = self.node.replicas.clock.now();
         self.change(Command::SetReadonly(metadata::SetReadonly { name, partitions, readonly, at })).await
     }
@@ -147,7 +147,11 @@ impl StreamCalls<'_> {
 
     /// Checks the stream name and the partition numbers of a request. A stream or partition that cannot exist under
     /// this name or number is reported as not found.
-    fn meant(self, name: &str, numbers: &[i32]) -> Result<(StreamName, Vec<PartitionId>), ChangeStreamError> {
+    fn resolve_partitions(
+        self,
+        name: &str,
+        numbers: &[i32],
+    ) -> Result<(StreamName, Vec<PartitionId>), ChangeStreamError> {
         let no_stream = match numbers {
             [] => ChangeStreamError::NotFoundForAll,
             _ => ChangeStreamError::StreamNotFound,
@@ -164,13 +168,13 @@ impl StreamCalls<'_> {
     }
 
     /// Waits until messages published outside the cluster reach a new stream.
-    pub(super) async fn await_audience(self, stream: &StreamName) {
-        let Some(audience) = self.node.audience.get() else { return };
+    pub(super) async fn await_external_subscribers(self, stream: &StreamName) {
+        let Some(external) = self.node.external.get() else { return };
         let Some(here) = self.node.replicas.streams.get(stream.as_str()) else { return };
         let mut leaders: Vec<BrokerId> = here.partitions.iter().filter_map(|partition| partition.leader()).collect();
         leaders.sort();
         leaders.dedup();
-        audience.reaches(stream, leaders).await;
+        external.reaches(stream, leaders).await;
     }
 }
 

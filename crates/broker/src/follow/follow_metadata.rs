@@ -273,7 +273,7 @@ async fn change(
     for completion in begun {
         completion.await;
     }
-    node.replicas.listener_news.tell(changed.stream);
+    node.replicas.subscriber_changes.tell(changed.stream);
 }
 
 #[cfg(test)]

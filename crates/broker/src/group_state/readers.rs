@@ -19,7 +19,7 @@ use crate::requests::GroupReader;
 
 type PartitionKey = (StreamId, PartitionId);
 /// The messages that a reader was given; `None` = it has not begun, or it reads downward.
-type Given = Arc<Mutex<Option<Range<Offset>>>>;
+type DeliveredRange = Arc<Mutex<Option<Range<Offset>>>>;
 
 /// The readers of all partitions that this broker leads.
 ///
@@ -42,7 +42,7 @@ struct Reader {
     who: GroupReader,
     stream: StreamName,
     end: watch::Sender<Option<SubscriptionEnd>>,
-    given: Given,
+    given: DeliveredRange,
 }
 
 /// The place of a group's reader at a partition. Dropping it frees the place.
@@ -53,7 +53,7 @@ pub(crate) struct ReaderPermit {
     group: GroupId,
     number: u64,
     end: watch::Receiver<Option<SubscriptionEnd>>,
-    given: Given,
+    given: DeliveredRange,
 }
 
 impl GroupReaders {
@@ -76,7 +76,7 @@ impl GroupReaders {
         if places.get(&group).is_some_and(|reader| reader.who.epoch > who.epoch) {
             return Err(SubscribeError::NotAssigned);
         }
-        let ((sender, end), given) = (watch::channel(None), Given::default());
+        let ((sender, end), given) = (watch::channel(None), DeliveredRange::default());
         let reader = Reader { number, who, stream: stream.clone(), end: sender, given: Arc::clone(&given) };
         if let Some(former) = places.insert(group.clone(), reader) {
             // The former reader may have gone already.

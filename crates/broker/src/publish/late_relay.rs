@@ -9,8 +9,8 @@ use liftbridge_auth::Owner;
 use liftbridge_partition::{Publish, PublishReply, cost_bytes};
 use liftbridge_types::StreamId;
 
-use crate::audience::InboxAcks;
 use crate::broker::PublishCalls;
+use crate::external_subscribers::InboxAcks;
 use crate::streams::{Stored, Target};
 
 impl PublishCalls<'_> {

@@ -13,9 +13,9 @@ use liftbridge_partition::{
 use liftbridge_types::{PartitionId, Subject};
 use tokio::time::Instant;
 
-use crate::audience::{AckInbox, Announced};
 use crate::broker::PublishCalls;
 use crate::errors::NotAgreed;
+use crate::external_subscribers::{AckInbox, OutboundMessage};
 use crate::publish::burst::Burst;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
@@ -180,8 +180,8 @@ impl PublishCalls<'_> {
             _ => return reply.refuse(PublishError::InvalidSubject),
         };
         let expected_offset = EXPECTED_OFFSET_OF_SUBJECT;
-        if let Some(audience) = self.node.audience.get().filter(|audience| audience.is_listening(&subject)) {
-            audience.announce(&subject, Announced { stream: "", message: &message, ack_policy, expected_offset });
+        if let Some(external) = self.node.external.get().filter(|external| external.is_listening(&subject)) {
+            external.announce(&subject, OutboundMessage { stream: "", message: &message, ack_policy, expected_offset });
         }
         let partitions = self.node.replicas.subjects.route(&subject, |partition| partition.takes_from_subject());
         if partitions.is_empty() {

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
 use crate::publish::burst::Burst;
-use crate::publish::relay::Others;
+use crate::publish::relay::OtherReceivers;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::schemas::{Checked, NotPassed, SchemaChecker};
 use crate::streams::{Purpose, Target};
@@ -54,7 +54,7 @@ pub struct Publisher {
     /// The partition of the messages in the burst, looked up for the first of them.
     target: Option<Target>,
     /// The other receivers of these messages, looked up at the same time.
-    others: Others,
+    others: OtherReceivers,
     /// The producer of these messages, if its stamps have passed the check.
     checked: Option<(ProducerId, ProducerEpoch)>,
     /// The checks of their schemas, looked up with the partition.
@@ -65,7 +65,14 @@ pub struct Publisher {
 impl Publisher {
     /// A publisher without messages.
     pub fn new(broker: Broker) -> Self {
-        Self { broker, target: None, others: Others::default(), checked: None, checker: None, burst: Burst::default() }
+        Self {
+            broker,
+            target: None,
+            others: OtherReceivers::default(),
+            checked: None,
+            checker: None,
+            burst: Burst::default(),
+        }
     }
 
     /// Takes in a message. Its outcome goes to `reply`, refusals included.
@@ -135,7 +142,7 @@ impl Publisher {
     #[inline]
     fn push(&mut self, checked: Checked<Publish>, mut reply: PublishReply) -> Option<Waiting> {
         let request = checked.get();
-        if let Some(target) = self.target.as_ref().filter(|_| self.others.audience && !request.is_transactional) {
+        if let Some(target) = self.target.as_ref().filter(|_| self.others.external && !request.is_transactional) {
             match request.stamp {
                 Some(_) => reply = self.broker.publishing().announce_with_ack(target, request, reply),
                 None => self.broker.node.announce(target.partition.subject(), request),

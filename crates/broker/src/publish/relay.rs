@@ -1,6 +1,6 @@
 //! Which receivers besides its partition get a message that a client publishes through the API.
 //!
-//! Without an attached audience, a message that is published to a partition goes to that partition only. With one,
+//! Without an attached network, a message that is published to a partition goes to that partition only. With one,
 //! the message also goes to everything else that listens on the partition's subject: other streams and outside
 //! subscribers. Each gets the message once. Of the streams in a load-balance group, one gets it.
 
@@ -10,8 +10,8 @@ use liftbridge_auth::Owner;
 use liftbridge_partition::{Publish, PublishReply};
 use liftbridge_types::{AckPolicy, Header, MESSAGE_ID_HEADER, Message, Stamp, Subject, message_id};
 
-use crate::audience::{AckInbox, Announced, Audience, InboxAcks};
 use crate::broker::PublishCalls;
+use crate::external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 use crate::node::Node;
 use crate::publish::publish_one::Sender;
 use crate::requests::SubjectMessage;
@@ -19,14 +19,14 @@ use crate::streams::{LocalPartition, Served, Target};
 
 /// Which receivers besides its partition get a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Others {
+pub(crate) struct OtherReceivers {
     /// Subscribers that are not streams.
-    pub(crate) audience: bool,
+    pub(crate) external: bool,
     /// Partitions of other streams.
     pub(crate) streams: bool,
 }
 
-impl Others {
+impl OtherReceivers {
     /// Whether only its partition gets the message.
     pub(crate) fn are_none(self) -> bool {
         self == Self::default()
@@ -34,18 +34,18 @@ impl Others {
 }
 
 impl PublishCalls<'_> {
-    /// Attaches these subscribers: from now on they get published messages, too. If an audience is already
+    /// Attaches these subscribers: from now on they get published messages, too. If a network is already
     /// attached, it stays and the new one is ignored.
-    pub fn attach(self, audience: Arc<dyn Audience>) {
-        self.node.audience.get_or_init(|| audience);
+    pub fn attach(self, external: Arc<dyn ExternalSubscribers>) {
+        self.node.external.get_or_init(|| external);
     }
 
-    /// The sender of acknowledgements for this inbox. `None` if no audience is attached, because only an audience
+    /// The sender of acknowledgements for this inbox. `None` if no network is attached, because only a network
     /// can reach an inbox. The first time that happens, the log says which setting to change.
     pub fn acks_to(self, inbox: AckInbox) -> Option<InboxAcks> {
         static TOLD: Once = Once::new();
-        let audience = self.node.audience.get().cloned();
-        if audience.is_none() {
+        let external = self.node.external.get().cloned();
+        if external.is_none() {
             TOLD.call_once(|| {
                 tracing::warn!(
                     inbox = inbox.inbox,
@@ -54,7 +54,7 @@ impl PublishCalls<'_> {
                 );
             });
         }
-        audience.map(|audience| InboxAcks { audience, inbox: Arc::new(inbox) })
+        external.map(|external| InboxAcks { external, inbox: Arc::new(inbox) })
     }
 
     /// Hands a message of this partition to all other receivers on the subject. With
@@ -68,7 +68,7 @@ impl PublishCalls<'_> {
         acks: Option<&InboxAcks>,
     ) -> bool {
         let others = self.node.others(target);
-        if others.audience {
+        if others.external {
             self.node.announce(target.partition.subject(), request);
         }
         if !others.streams {
@@ -98,23 +98,23 @@ impl PublishCalls<'_> {
 
 impl Node {
     /// Which other receivers get a message for this partition.
-    pub(crate) fn others(&self, target: &Target) -> Others {
-        let Some(audience) = self.audience.get().filter(|_| self.replicas.listens(&target.stream)) else {
-            return Others::default();
+    pub(crate) fn others(&self, target: &Target) -> OtherReceivers {
+        let Some(external) = self.external.get().filter(|_| self.replicas.listens(&target.stream)) else {
+            return OtherReceivers::default();
         };
         let subject = target.partition.subject();
-        Others {
-            audience: audience.is_listening(subject),
+        OtherReceivers {
+            external: external.is_listening(subject),
             streams: self.replicas.subjects.has_others(subject, served(target)),
         }
     }
 
     /// Publishes a message for a partition on `subject` to subscribers that are not streams.
     pub(crate) fn announce(&self, subject: &Subject, request: &Publish) {
-        if let Some(audience) = self.audience.get() {
+        if let Some(external) = self.external.get() {
             let (stream, ack_policy, expected_offset) = (&*request.stream, request.ack_policy, request.expected_offset);
             for message in request.messages() {
-                audience.announce(subject, Announced { stream, message, ack_policy, expected_offset });
+                external.announce(subject, OutboundMessage { stream, message, ack_policy, expected_offset });
             }
         }
     }
@@ -133,5 +133,5 @@ fn copy_of(message: &Message, target: &Target, stamp: Option<Stamp>) -> Message 
 }
 
 fn served(target: &Target) -> Served<'_, Arc<LocalPartition>> {
-    Served { listener: &target.partition, group: target.stream.group.as_deref() }
+    Served { subscriber: &target.partition, group: target.stream.group.as_deref() }
 }

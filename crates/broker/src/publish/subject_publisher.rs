@@ -15,7 +15,7 @@ use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::streams::{LocalPartition, Subjects};
 
-/// How many subjects are remembered with their listeners. When there are more, all are forgotten and looked up
+/// How many subjects are remembered with their subscribers. When there are more, all are forgotten and looked up
 /// again.
 const ROUTES_MAX: usize = 4096;
 
@@ -30,7 +30,7 @@ pub struct SubjectPublisher {
     routes: Routes,
 }
 
-/// The listeners on subjects that were used lately, as of `version` of the routing table.
+/// The subscribers on subjects that were used lately, as of `version` of the routing table.
 #[derive(Debug, Default)]
 struct Routes {
     by_subject: HashMap<Box<str>, Arc<Route>>,
@@ -43,9 +43,9 @@ struct Routes {
 #[derive(Debug)]
 struct Route {
     subject: Subject,
-    /// The partitions that get every message. `None` = some listeners are in load-balance groups, whose members
+    /// The partitions that get every message. `None` = some subscribers are in load-balance groups, whose members
     /// take turns, so each message needs a lookup of its own.
-    fixed_listeners: Option<Vec<Arc<LocalPartition>>>,
+    fixed_subscribers: Option<Vec<Arc<LocalPartition>>>,
 }
 
 impl SubjectPublisher {
@@ -58,7 +58,7 @@ impl SubjectPublisher {
     /// Whether a partition stores messages published on `subject` at the moment.
     pub fn reaches(&mut self, subject: &str) -> bool {
         let Some(route) = self.routes.find(&self.broker.node.replicas.subjects, subject) else { return false };
-        match &route.fixed_listeners {
+        match &route.fixed_subscribers {
             Some(partitions) => partitions.iter().any(|partition| partition.takes_from_subject()),
             None => true,
         }
@@ -76,8 +76,8 @@ impl SubjectPublisher {
         let (owner, message) = message.into_parts();
         let route = self.routes.find(&self.broker.node.replicas.subjects, message.subject)?;
         let chosen;
-        let reached = match &route.fixed_listeners {
-            Some(fixed_listeners) => fixed_listeners,
+        let reached = match &route.fixed_subscribers {
+            Some(fixed_subscribers) => fixed_subscribers,
             None => {
                 chosen = self
                     .broker
@@ -105,7 +105,7 @@ impl SubjectPublisher {
 }
 
 impl Routes {
-    /// The listeners on a subject; `None` if the subject is invalid or has wildcards.
+    /// The subscribers on a subject; `None` if the subject is invalid or has wildcards.
     #[inline]
     fn find(&mut self, table: &Subjects<Arc<LocalPartition>>, subject: &str) -> Option<&Route> {
         let version = table.version();
@@ -123,8 +123,8 @@ impl Routes {
             return Some(Arc::clone(route));
         }
         let literal = Subject::new(subject).ok().filter(|subject| !subject.has_wildcard())?;
-        let fixed_listeners = table.fixed_listeners(&literal);
-        let route = Arc::new(Route { subject: literal, fixed_listeners });
+        let fixed_subscribers = table.fixed_subscribers(&literal);
+        let route = Arc::new(Route { subject: literal, fixed_subscribers });
         if self.by_subject.len() >= ROUTES_MAX {
             self.by_subject.clear();
         }

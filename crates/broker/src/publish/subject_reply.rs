@@ -7,7 +7,7 @@ use liftbridge_partition::{Acked, PartitionRoute, PublishError, PublishOutcome, 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::audience::InboxAcks;
+use crate::external_subscribers::InboxAcks;
 
 /// The outcome of a message that was published on a subject.
 pub type SubjectOutcome = Result<Acked, SubjectRefusal>;

@@ -12,7 +12,7 @@ use liftbridge_auth::Owner;
 use liftbridge_coordinator::{CoordinatorError, Machine};
 use liftbridge_groups::Transaction;
 use liftbridge_groups::cursors::{
-    Circumstances, CursorError, CursorName, Cursors, FetchCursor, FoundCursor, SetCursor,
+    CursorContext, CursorError, CursorName, Cursors, FetchCursor, FoundCursor, SetCursor,
 };
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{JoinTicket, Partition, PublishError};
@@ -72,10 +72,10 @@ impl CursorCalls<'_> {
         self.ask(partition, |cursors| {
             let is_unnamed = set.member.is_none() && !set.reset;
             let allowed = if is_unnamed { check_connection(cursors, &set.name, asked, partition) } else { Ok(()) };
-            let setting = |around: &Circumstances<'_>| {
-                cursors.set(&set, joined.as_ref().map(Joined::unless_ended).transpose()?, extent.as_ref(), around)
+            let setting = |context: &CursorContext<'_>| {
+                cursors.set(&set, joined.as_ref().map(Joined::unless_ended).transpose()?, extent.as_ref(), context)
             };
-            Decided::about(&set.name, allowed.and_then(|()| self.with_circumstances(&set.name, setting)), cursors)
+            Decided::about(&set.name, allowed.and_then(|()| self.with_cursor_context(&set.name, setting)), cursors)
         })
         .await
     }
@@ -117,13 +117,13 @@ impl CursorCalls<'_> {
         let restored = tokio::time::timeout(Cursors::LOAD_TIMEOUT, self.until_restored(&name.stream));
         restored.await.map_err(|_| CursorError::Late { partition })?;
         self.ask(partition, |cursors| {
-            let result = self.with_circumstances(&name, |around| {
+            let result = self.with_cursor_context(&name, |context| {
                 if reader.is_none() {
                     check_connection(cursors, &name, asked, partition)?;
                 }
-                let position = cursors.find(&name, reader.as_ref(), around)?;
-                cursors.note_asked(&name, connection_id.clone(), around);
-                Ok(FoundCursor { position, stream: around.stream })
+                let position = cursors.find(&name, reader.as_ref(), context)?;
+                cursors.note_asked(&name, connection_id.clone(), context);
+                Ok(FoundCursor { position, stream: context.stream })
             });
             Decided { result, waits: reader.is_some() && cursors.is_being_set(&name) }
         })
@@ -161,12 +161,12 @@ impl CursorCalls<'_> {
     }
 
     /// Calls `decide` with the present state of the stream and the consumer group.
-    fn with_circumstances<T>(self, name: &CursorName, decide: impl FnOnce(&Circumstances<'_>) -> T) -> T {
+    fn with_cursor_context<T>(self, name: &CursorName, decide: impl FnOnce(&CursorContext<'_>) -> T) -> T {
         let agreed = self.node.member.agreement.carried_out();
         let stream = self.node.replicas.streams.get(&name.stream).map(|stream| stream.id);
         let group =
             group_of_cursor(&name.cursor).and_then(|id| self.node.member.metadata.state().groups().get(id).cloned());
-        decide(&Circumstances { agreed, stream, group: group.as_deref() })
+        decide(&CursorContext { agreed, stream, group: group.as_deref() })
     }
 
     /// The partition of `__cursors` that keeps a cursor.

@@ -35,7 +35,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::access_follower::AccessNews;
+use crate::access_follower::AccessNotifier;
 use crate::broker::Broker;
 use crate::cluster::{ClusterMember, Progress, Question, Readiness};
 use crate::config::BrokerConfig;
@@ -158,7 +158,7 @@ pub(crate) async fn begin_node(
         revision: config.revision,
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
-        audience: OnceLock::new(),
+        external: OnceLock::new(),
         links: OnceLock::new(),
         coordinators: Coordinators::new(&config, &shared_tables),
         group_timeouts: config.group_timeouts,
@@ -168,7 +168,7 @@ pub(crate) async fn begin_node(
         queues: crate::queue_state::ActiveQueues::new(config.queues_bytes_max),
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
         compute: compute_pool(),
-        access: AccessNews::default(),
+        access: AccessNotifier::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
         histories: Histories::default(),

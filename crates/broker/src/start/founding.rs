@@ -83,7 +83,7 @@ impl Founding {
 
     /// No server that was asked is a member of a cluster. This adds `says` to the certainty that there is none.
     /// `newcomers` have asked to be let into one.
-    pub(crate) fn judge(&mut self, says: usize, newcomers: &BTreeSet<BrokerId>) -> Verdict {
+    pub(crate) fn decide(&mut self, says: usize, newcomers: &BTreeSet<BrokerId>) -> Verdict {
         self.certainty = self.certainty.saturating_add(says);
         if !self.founds {
             return Verdict::AskAgain;
@@ -115,7 +115,7 @@ mod tests {
     fn check(founders: &str, newcomers: &str, expected: Option<&str>) {
         let config = ClusterConfig { founders: ids(founders), ..joining() };
         let mut founding = Founding::new(&config, &BrokerId::new("a").unwrap(), &Presence::Nothing);
-        let awaited = match founding.judge(SILENCE, &ids(newcomers)) {
+        let awaited = match founding.decide(SILENCE, &ids(newcomers)) {
             Verdict::Await(awaited) => Some(awaited.to_string()),
             Verdict::Found => None,
             Verdict::AskAgain => panic!("`a` is to found the cluster"),
@@ -144,7 +144,7 @@ mod tests {
         let found_over_a_network = ClusterConfig { join: Vec::new(), founders: ids("a b c"), ..joining() };
         for config in [joining(), ClusterConfig { founders: ids("a"), ..joining() }, found_over_a_network] {
             let mut founding = Founding::new(&config, &BrokerId::new("a").unwrap(), &Presence::Nothing);
-            let verdicts: Vec<Verdict> = (0..CERTAIN).map(|_| founding.judge(SILENCE, &ids(""))).collect();
+            let verdicts: Vec<Verdict> = (0..CERTAIN).map(|_| founding.decide(SILENCE, &ids(""))).collect();
             let (last, before) = verdicts.split_last().unwrap();
             assert!(*last == Verdict::Found && before.iter().all(|verdict| *verdict == Verdict::AskAgain));
         }
@@ -155,6 +155,6 @@ mod tests {
         let config = ClusterConfig { founders: ids("a b"), ..joining() };
         let mut founding = Founding::new(&config, &BrokerId::new("a").unwrap(), &Presence::Nothing);
         founding.rule_out();
-        assert_eq!(founding.judge(CERTAIN, &ids("b")), Verdict::AskAgain);
+        assert_eq!(founding.decide(CERTAIN, &ids("b")), Verdict::AskAgain);
     }
 }

@@ -72,7 +72,7 @@ pub(crate) async fn join_cluster(
                 founding.rule_out();
                 trouble
             }
-            Err(Trouble::NoMember { trouble, says }) => match founding.judge(says, &config.peers.newcomers()) {
+            Err(Trouble::NoMember { trouble, says }) => match founding.decide(says, &config.peers.newcomers()) {
                 Verdict::Found => {
                     tracing::info!(trouble, "{FOUNDING}");
                     return Ok(None);

@@ -16,7 +16,7 @@ use crate::cluster::ClusterMember;
 use crate::config::BrokerConfig;
 use crate::directories;
 use crate::streams::{
-    Attachment, ListenerNews, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects,
+    Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects, SubscriberChanges,
     in_sync_limit, in_sync_minimum,
 };
 
@@ -35,7 +35,7 @@ pub(crate) struct LocalReplicas {
     pub(crate) streams: LocalStreams,
     pub(crate) subjects: Subjects<Arc<LocalPartition>>,
     /// Which partitions led here started or stopped accepting messages from their subjects.
-    pub(crate) listener_news: Arc<ListenerNews>,
+    pub(crate) subscriber_changes: Arc<SubscriberChanges>,
     /// Notified when partitions led here accept publishes again after a short interruption, or have another leader.
     pub(crate) opened: Notify,
     /// The partitions whose only copy was here, and was gone at the start.
@@ -67,7 +67,7 @@ impl LocalReplicas {
             clock,
             streams: LocalStreams::default(),
             subjects: Subjects::new(),
-            listener_news: Arc::default(),
+            subscriber_changes: Arc::default(),
             opened: Notify::new(),
             vanished: parking_lot::Mutex::default(),
         }
@@ -122,7 +122,7 @@ impl LocalReplicas {
         for partition in stream.partitions.iter().skip(known_count).filter(|_| self.listens(&stream)) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }
-        self.listener_news.tell(stream.id);
+        self.subscriber_changes.tell(stream.id);
     }
 
     /// Makes a stream unknown again. Its partitions stay open.
@@ -136,7 +136,7 @@ impl LocalReplicas {
         for partition in &stream.partitions {
             self.subjects.detach(attachment(stream, partition.subject()), partition);
         }
-        self.listener_news.tell(stream.id);
+        self.subscriber_changes.tell(stream.id);
     }
 
     /// Opens the replica of a partition that this broker keeps. Blocks on file I/O.

@@ -79,16 +79,16 @@ pub(crate) struct LocalPartition {
 
 /// Marks a publisher that is between finding a partition open and handing its messages over.
 #[derive(Debug)]
-pub(crate) struct Entering<'a>(&'a LocalPartition);
+pub(crate) struct PublishGuard<'a>(&'a LocalPartition);
 
-impl Entering<'_> {
+impl PublishGuard<'_> {
     /// The partition that the publisher enters.
     pub(crate) fn partition(&self) -> &LocalPartition {
         self.0
     }
 }
 
-impl Drop for Entering<'_> {
+impl Drop for PublishGuard<'_> {
     fn drop(&mut self) {
         self.0.entering.fetch_sub(1, Ordering::SeqCst);
     }
@@ -184,9 +184,9 @@ impl LocalPartition {
 
     /// Counts the caller as a publisher on its way. Keep the result from before the check whether the partition is
     /// open until the messages are handed over. A handover of the leadership waits for these publishers.
-    pub(crate) fn enter(&self) -> Entering<'_> {
+    pub(crate) fn enter(&self) -> PublishGuard<'_> {
         self.entering.fetch_add(1, Ordering::SeqCst);
-        Entering(self)
+        PublishGuard(self)
     }
 
     /// Whether every message that this broker has let in is committed.
@@ -238,7 +238,7 @@ impl LocalPartition {
     }
 
     /// Sets the leader and the in-sync replicas.
-    pub(crate) fn note_seats(&self, replica_assignment: ReplicaAssignment) {
+    pub(crate) fn set_replica_assignment(&self, replica_assignment: ReplicaAssignment) {
         let is_led_here = replica_assignment.leader.as_ref() == Some(&self.me);
         *self.replica_assignment.write() = replica_assignment;
         self.is_led_here.store(is_led_here, Ordering::Release);

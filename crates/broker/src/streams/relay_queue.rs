@@ -7,7 +7,7 @@ use liftbridge_partition::{Acked, Admission, AdmissionPermit, Publish, PublishRe
 use liftbridge_types::StreamId;
 use parking_lot::Mutex;
 
-use crate::audience::InboxAcks;
+use crate::external_subscribers::InboxAcks;
 use crate::streams::Target;
 
 /// The most memory for messages that are still to be relayed to other streams. Beyond it, their publishers wait.

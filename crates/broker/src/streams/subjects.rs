@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use liftbridge_types::Subject;
 use parking_lot::RwLock;
 
-/// The routing table. `P` is a listener, such as a partition.
+/// The routing table. `P` is a subscriber, such as a partition.
 #[derive(Debug)]
 pub(crate) struct Subjects<P> {
     routes: RwLock<Routes<P>>,
@@ -21,9 +21,9 @@ pub(crate) struct Subjects<P> {
 
 #[derive(Debug)]
 struct Routes<P> {
-    /// Listeners on subjects without wildcards. One hash lookup finds them.
-    literal: HashMap<Subject, Listeners<P>>,
-    /// Listeners on subjects with wildcards, as a tree of tokens.
+    /// Subscribers on subjects without wildcards. One hash lookup finds them.
+    literal: HashMap<Subject, Subscribers<P>>,
+    /// Subscribers on subjects with wildcards, as a tree of tokens.
     wildcard: Node<P>,
 }
 
@@ -31,15 +31,15 @@ struct Routes<P> {
 #[derive(Debug)]
 struct Node<P> {
     children: HashMap<Box<str>, Node<P>>,
-    /// The listeners on the subject that ends with this token.
-    ending: Listeners<P>,
-    /// The listeners on a subject that goes on with a last token `>`, which matches everything below.
-    below: Listeners<P>,
+    /// The subscribers on the subject that ends with this token.
+    ending: Subscribers<P>,
+    /// The subscribers on a subject that goes on with a last token `>`, which matches everything below.
+    below: Subscribers<P>,
 }
 
-/// The listeners on one subject.
+/// The subscribers on one subject.
 #[derive(Debug)]
-struct Listeners<P> {
+struct Subscribers<P> {
     each: Vec<P>,
     groups: Vec<Group<P>>,
 }
@@ -53,20 +53,20 @@ struct Group<P> {
     turn: AtomicUsize,
 }
 
-/// The subject and group of a listener.
+/// The subject and group of a subscriber.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attachment<'a> {
     /// The subject, wildcards included.
     pub(crate) subject: &'a Subject,
-    /// The load-balance group; `None` = the listener gets every message.
+    /// The load-balance group; `None` = the subscriber gets every message.
     pub(crate) group: Option<&'a str>,
 }
 
-/// A listener that already has a message.
+/// A subscriber that already has a message.
 #[derive(Debug)]
 pub(crate) struct Served<'a, P> {
-    /// The listener.
-    pub(crate) listener: &'a P,
+    /// The subscriber.
+    pub(crate) subscriber: &'a P,
     /// Its load-balance group. No other member of it gets the message.
     pub(crate) group: Option<&'a str>,
 }
@@ -80,7 +80,7 @@ impl<P> Clone for Served<'_, P> {
 impl<P> Copy for Served<'_, P> {}
 
 impl<P: Clone + PartialEq> Subjects<P> {
-    /// A table without listeners.
+    /// A table without subscribers.
     pub(crate) fn new() -> Self {
         let routes = Routes { literal: HashMap::new(), wildcard: Node::default() };
         Self { routes: RwLock::new(routes), version: AtomicU64::new(0) }
@@ -92,83 +92,83 @@ impl<P: Clone + PartialEq> Subjects<P> {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Adds a listener.
-    pub(crate) fn attach(&self, attachment: Attachment<'_>, listener: P) {
+    /// Adds a subscriber.
+    pub(crate) fn attach(&self, attachment: Attachment<'_>, subscriber: P) {
         let mut routes = self.routes.write();
         self.version.fetch_add(1, Ordering::Release);
         let Attachment { subject, group } = attachment;
-        let listeners = match subject.has_wildcard() {
+        let subscribers = match subject.has_wildcard() {
             false => routes.literal.entry(subject.clone()).or_default(),
-            true => routes.wildcard.listeners_mut(subject),
+            true => routes.wildcard.subscribers_mut(subject),
         };
-        listeners.add(group, listener);
+        subscribers.add(group, subscriber);
     }
 
-    /// Removes a listener, and the tree nodes and groups that are empty without it.
-    pub(crate) fn detach(&self, attachment: Attachment<'_>, listener: &P) {
+    /// Removes a subscriber, and the tree nodes and groups that are empty without it.
+    pub(crate) fn detach(&self, attachment: Attachment<'_>, subscriber: &P) {
         let mut routes = self.routes.write();
         self.version.fetch_add(1, Ordering::Release);
         let Attachment { subject, group } = attachment;
         if subject.has_wildcard() {
             let tokens: Vec<&str> = subject.as_str().split('.').collect();
-            routes.wildcard.remove(&tokens, group, listener);
-        } else if let Some(listeners) = routes.literal.get_mut(subject) {
-            listeners.remove(group, listener);
-            if listeners.is_empty() {
+            routes.wildcard.remove(&tokens, group, subscriber);
+        } else if let Some(subscribers) = routes.literal.get_mut(subject) {
+            subscribers.remove(group, subscriber);
+            if subscribers.is_empty() {
                 routes.literal.remove(subject);
             }
         }
     }
 
-    /// The listeners that a message reaches, of those that are `able` to take it. `published` is a subject without
+    /// The subscribers that a message reaches, of those that are `able` to take it. `published` is a subject without
     /// wildcards.
     pub(crate) fn route(&self, published: &Subject, able: impl Fn(&P) -> bool) -> Vec<P> {
         self.routes.read().route(published, None, able)
     }
 
-    /// The same for a message that one listener already has. The other members of that listener's load-balance
+    /// The same for a message that one subscriber already has. The other members of that subscriber's load-balance
     /// group do not get it.
     pub(crate) fn route_beside(&self, published: &Subject, served: Served<'_, P>, able: impl Fn(&P) -> bool) -> Vec<P> {
         self.routes.read().route(published, Some(served), able)
     }
 
-    /// Whether a message on `published` reaches a listener besides the one that already has it.
+    /// Whether a message on `published` reaches a subscriber besides the one that already has it.
     pub(crate) fn has_others(&self, published: &Subject, served: Served<'_, P>) -> bool {
         let routes = self.routes.read();
-        routes.listening(published).iter().any(|listeners| {
-            listeners.each.iter().any(|listener| listener != served.listener)
-                || listeners.groups.iter().any(|group| Some(&*group.name) != served.group)
+        routes.listening(published).iter().any(|subscribers| {
+            subscribers.each.iter().any(|subscriber| subscriber != served.subscriber)
+                || subscribers.groups.iter().any(|group| Some(&*group.name) != served.group)
         })
     }
 
-    /// All listeners that get every message on `published`, a subject without wildcards. `None` if there are
+    /// All subscribers that get every message on `published`, a subject without wildcards. `None` if there are
     /// load-balance groups among them: their members take turns, so each message needs [`route`](Self::route).
-    pub(crate) fn fixed_listeners(&self, published: &Subject) -> Option<Vec<P>> {
+    pub(crate) fn fixed_subscribers(&self, published: &Subject) -> Option<Vec<P>> {
         let routes = self.routes.read();
         let listening = routes.listening(published);
-        let has_groups = listening.iter().any(|listeners| !listeners.groups.is_empty());
-        (!has_groups).then(|| listening.iter().flat_map(|listeners| &listeners.each).cloned().collect())
+        let has_groups = listening.iter().any(|subscribers| !subscribers.groups.is_empty());
+        (!has_groups).then(|| listening.iter().flat_map(|subscribers| &subscribers.each).cloned().collect())
     }
 }
 
 impl<P: Clone + PartialEq> Routes<P> {
-    /// The listeners on all subjects that match.
-    fn listening(&self, published: &Subject) -> Vec<&Listeners<P>> {
-        let mut listening: Vec<&Listeners<P>> = self.literal.get(published).into_iter().collect();
+    /// The subscribers on all subjects that match.
+    fn listening(&self, published: &Subject) -> Vec<&Subscribers<P>> {
+        let mut listening: Vec<&Subscribers<P>> = self.literal.get(published).into_iter().collect();
         let tokens: Vec<&str> = published.as_str().split('.').collect();
         self.wildcard.collect(&tokens, &mut listening);
         listening
     }
 
     fn route(&self, published: &Subject, served: Option<Served<'_, P>>, able: impl Fn(&P) -> bool) -> Vec<P> {
-        let able = |listener: &P| served.is_none_or(|served| listener != served.listener) && able(listener);
+        let able = |subscriber: &P| served.is_none_or(|served| subscriber != served.subscriber) && able(subscriber);
         let listening = self.listening(published);
-        let each = listening.iter().flat_map(|listeners| &listeners.each);
-        let mut reached: Vec<P> = each.filter(|listener| able(listener)).cloned().collect();
+        let each = listening.iter().flat_map(|subscribers| &subscribers.each);
+        let mut reached: Vec<P> = each.filter(|subscriber| able(subscriber)).cloned().collect();
         let mut groups: BTreeMap<&str, Vec<&Group<P>>> = BTreeMap::new();
         let served_group = served.and_then(|served| served.group);
         let in_need = |group: &&Group<P>| served_group != Some(&*group.name);
-        for group in listening.iter().flat_map(|listeners| &listeners.groups).filter(in_need) {
+        for group in listening.iter().flat_map(|subscribers| &subscribers.groups).filter(in_need) {
             groups.entry(&group.name).or_default().push(group);
         }
         reached.extend(groups.values().filter_map(|parts| choose(parts, &able)));
@@ -177,7 +177,7 @@ impl<P: Clone + PartialEq> Routes<P> {
 }
 
 impl<P: Clone + PartialEq> Node<P> {
-    fn listeners_mut(&mut self, subject: &Subject) -> &mut Listeners<P> {
+    fn subscribers_mut(&mut self, subject: &Subject) -> &mut Subscribers<P> {
         let mut node = self;
         let mut tokens = subject.as_str().split('.').peekable();
         while let Some(token) = tokens.next() {
@@ -189,13 +189,13 @@ impl<P: Clone + PartialEq> Node<P> {
         &mut node.ending
     }
 
-    fn remove(&mut self, tokens: &[&str], group: Option<&str>, listener: &P) {
+    fn remove(&mut self, tokens: &[&str], group: Option<&str>, subscriber: &P) {
         match tokens {
-            [] => self.ending.remove(group, listener),
-            [">"] => self.below.remove(group, listener),
+            [] => self.ending.remove(group, subscriber),
+            [">"] => self.below.remove(group, subscriber),
             [token, rest @ ..] => {
                 let Some(child) = self.children.get_mut(*token) else { return };
-                child.remove(rest, group, listener);
+                child.remove(rest, group, subscriber);
                 if child.children.is_empty() && child.ending.is_empty() && child.below.is_empty() {
                     self.children.remove(*token);
                 }
@@ -205,7 +205,7 @@ impl<P: Clone + PartialEq> Node<P> {
 
     /// Recurses once for each token, and the length of a subject is bounded. Each token matches two children at
     /// most.
-    fn collect<'a>(&'a self, tokens: &[&str], listening: &mut Vec<&'a Listeners<P>>) {
+    fn collect<'a>(&'a self, tokens: &[&str], listening: &mut Vec<&'a Subscribers<P>>) {
         let [token, rest @ ..] = tokens else { return listening.push(&self.ending) };
         listening.push(&self.below);
         let literal = self.children.get(*token).filter(|_| *token != "*");
@@ -215,26 +215,26 @@ impl<P: Clone + PartialEq> Node<P> {
     }
 }
 
-impl<P: Clone + PartialEq> Listeners<P> {
+impl<P: Clone + PartialEq> Subscribers<P> {
     fn is_empty(&self) -> bool {
         self.each.is_empty() && self.groups.is_empty()
     }
 
-    fn add(&mut self, group: Option<&str>, listener: P) {
-        let Some(name) = group else { return self.each.push(listener) };
+    fn add(&mut self, group: Option<&str>, subscriber: P) {
+        let Some(name) = group else { return self.each.push(subscriber) };
         match self.groups.iter_mut().find(|group| *group.name == *name) {
-            Some(group) => group.members.push(listener),
+            Some(group) => group.members.push(subscriber),
             None => {
                 let turn = AtomicUsize::new(0);
-                self.groups.push(Group { name: name.into(), members: vec![listener], turn });
+                self.groups.push(Group { name: name.into(), members: vec![subscriber], turn });
             }
         }
     }
 
-    fn remove(&mut self, group: Option<&str>, listener: &P) {
-        let Some(name) = group else { return self.each.retain(|member| member != listener) };
+    fn remove(&mut self, group: Option<&str>, subscriber: &P) {
+        let Some(name) = group else { return self.each.retain(|member| member != subscriber) };
         if let Some(group) = self.groups.iter_mut().find(|group| *group.name == *name) {
-            group.members.retain(|member| member != listener);
+            group.members.retain(|member| member != subscriber);
         }
         self.groups.retain(|group| !group.members.is_empty());
     }
@@ -257,11 +257,11 @@ fn choose<P: Clone>(parts: &[&Group<P>], able: &impl Fn(&P) -> bool) -> Option<P
 
 impl<P> Default for Node<P> {
     fn default() -> Self {
-        Self { children: HashMap::new(), ending: Listeners::default(), below: Listeners::default() }
+        Self { children: HashMap::new(), ending: Subscribers::default(), below: Subscribers::default() }
     }
 }
 
-impl<P> Default for Listeners<P> {
+impl<P> Default for Subscribers<P> {
     fn default() -> Self {
         Self { each: Vec::new(), groups: Vec::new() }
     }

@@ -12,10 +12,10 @@ use liftbridge_auth::{
 use parking_lot::Mutex;
 
 use crate::gate::Shared;
+use crate::gate_session::GateSession;
 use crate::logins::{Fingerprint, Login, queue_for};
 use crate::needs::shortened;
 use crate::refusal::Refusal;
-use crate::visitor::Visitor;
 
 /// How many right passwords are remembered, and how many wrong ones.
 const REMEMBERED_MAX: usize = 10_000;
@@ -93,7 +93,7 @@ fn remember<T>(cache: &Mutex<HashMap<Fingerprint, T>>, fingerprint: Fingerprint,
     cache.insert(fingerprint, value).is_some()
 }
 
-impl Visitor {
+impl GateSession {
     pub(super) async fn check_password(
         &self,
         name: &str,

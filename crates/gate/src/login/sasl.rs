@@ -7,9 +7,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::passwords::{Failure, Record, UNKNOWN_USER, WRONG_PASSWORD};
 use crate::credentials::Credentials;
+use crate::gate_session::GateSession;
 use crate::logins::Login;
 use crate::refusal::Refusal;
-use crate::visitor::Visitor;
 
 /// The outcome of a client's first message.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub enum SaslStep {
 /// A SCRAM login that waits for the client's proof.
 #[derive(Debug)]
 pub struct ScramRound {
-    visitor: Visitor,
+    gate_session: GateSession,
     name: String,
     server: ScramServer,
     login: Login,
@@ -32,7 +32,7 @@ pub struct ScramRound {
     _place: OwnedSemaphorePermit,
 }
 
-impl Visitor {
+impl GateSession {
     /// Takes a client's first message.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl Visitor {
         };
         let verifier = verifier.unwrap_or_else(|| self.gate().decoy(&name, hash));
         let (server, challenge) = start.challenge(verifier, &STANDARD.encode(rand::random::<[u8; 18]>()));
-        let round = ScramRound { visitor: self.clone(), name, server, login, reason, _place: place };
+        let round = ScramRound { gate_session: self.clone(), name, server, login, reason, _place: place };
         Ok(SaslStep::Challenge(Box::new(round), challenge.into_bytes()))
     }
 
@@ -80,19 +80,19 @@ impl ScramRound {
     /// # Errors
     /// When the login has failed.
     pub async fn finish(self, message: &[u8]) -> Result<(Login, Vec<u8>), Refusal> {
-        let Self { visitor, name, server, login, reason, _place } = self;
+        let Self { gate_session, name, server, login, reason, _place } = self;
         drop(_place);
-        let reason = match (visitor.check_lockout(&name), server.finish(message)) {
+        let reason = match (gate_session.check_lockout(&name), server.finish(message)) {
             (Err(Failure::Wrong(reason)), _) => reason,
             (Err(Failure::Undecided(refusal)), _) => return Err(refusal),
             (Ok(()), Err(ScramError::WrongProof)) => reason,
-            (Ok(()), Err(error)) => return Err(visitor.break_off(Some(&name), error)),
+            (Ok(()), Err(error)) => return Err(gate_session.break_off(Some(&name), error)),
             (Ok(()), Ok(signature)) => {
-                visitor.gate().logins.failures.lock().on_success(&name, visitor.network());
-                return Ok((visitor.succeed(login), signature.into_bytes()));
+                gate_session.gate().logins.failures.lock().on_success(&name, gate_session.network());
+                return Ok((gate_session.succeed(login), signature.into_bytes()));
             }
         };
-        Err(visitor.fail_slowly(&name, reason).await)
+        Err(gate_session.fail_slowly(&name, reason).await)
     }
 }
 

@@ -9,9 +9,9 @@ use liftbridge_types::Timestamp;
 
 use crate::clock::now;
 use crate::gate::Shared;
+use crate::gate_session::GateSession;
 use crate::logins::Login;
 use crate::refusal::{Refusal, RefusalKind};
-use crate::visitor::Visitor;
 
 /// How long a server waits for a key or a password that a token's server already has.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ fn random_id() -> String {
     format!("{:016x}", rand::random::<u64>())
 }
 
-impl Visitor {
+impl GateSession {
     /// A token for a login by password. A token gives no further token, or it would never end.
     ///
     /// # Errors

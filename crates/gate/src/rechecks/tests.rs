@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{Arrival, Caller, Credentials, GateConfig, Need, Protocol, RefusalKind, Transport, Visitor};
+use crate::{Caller, ConnectionInfo, Credentials, GateConfig, GateSession, Need, Protocol, RefusalKind, Transport};
 
 const REVOCATION_TIME: Duration = Duration::from_secs(10);
 const READ: Need<'_> = Need::on(Action::Subscribe, "orders");
@@ -45,8 +45,8 @@ fn user(group: &str, version: u64) -> Found {
     Found::Accepted { groups: vec![group.to_owned()], version }
 }
 
-fn visitor(gate: &Gate) -> Visitor {
-    gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) })
+fn gate_session(gate: &Gate) -> GateSession {
+    gate.visit(ConnectionInfo { protocol: Protocol::Grpc, transport: Transport::Plain(([127, 0, 0, 1], 1).into()) })
 }
 
 fn password() -> Credentials {
@@ -74,8 +74,8 @@ impl Scene {
         ] {
             broker.access().change_access(Authorized::internal(change)).await.unwrap();
         }
-        let login = visitor(&gate).log_in(&password()).await.unwrap();
-        let token = Credentials::Token(visitor(&gate).token_for(&login).await.unwrap().text);
+        let login = gate_session(&gate).log_in(&password()).await.unwrap();
+        let token = Credentials::Token(gate_session(&gate).token_for(&login).await.unwrap().text);
         tokio::time::pause();
         let (mut rechecks, rechecking) = (JoinSet::new(), gate.clone());
         rechecks.spawn(async move { rechecking.recheck_users().await });
@@ -83,7 +83,7 @@ impl Scene {
     }
 
     async fn caller(&self, credentials: &Credentials) -> Result<Caller, Refusal> {
-        visitor(&self.gate).caller(Some(credentials), None).await
+        gate_session(&self.gate).caller(Some(credentials), None).await
     }
 
     fn answer(&self, answer: Result<Found, StoreError>) {

@@ -17,7 +17,7 @@
 use liftbridge_types::{Offset, PartitionId, group_of_cursor};
 
 use super::SetCursor;
-use super::circumstances::Circumstances;
+use super::context::CursorContext;
 use super::errors::CursorError;
 use super::position_encoding::next_behind;
 use super::record::{Cursor, Replay};
@@ -38,23 +38,23 @@ pub(super) fn follow(
     stored: Option<Cursor>,
     extent: Option<&PartitionExtent>,
     is_known: bool,
-    around: &Circumstances<'_>,
+    context: &CursorContext<'_>,
 ) -> Result<Option<Cursor>, CursorError> {
     let SetCursor { position, reset, member, .. } = set;
     let next = next_behind(*position);
     let log_end = extent.map_or(Offset::new(u64::MAX), |extent| extent.log_end);
-    let placed = |replay| Some(Cursor { position: *position, stream: around.stream, replay });
+    let placed = |replay| Some(Cursor { position: *position, stream: context.stream, replay });
     let moved = || placed(Some(Replay { begins: true, end: log_end }));
     if *reset || *position == -1 {
         // Members never delete or reset a position. This request comes from an operator, who has to wait until the
         // group has no members.
-        if around.group.is_some() {
+        if context.group.is_some() {
             return Err(CursorError::GroupHasMembers { group: group.to_owned() });
         }
         check_end(*position, extent)?;
         return Ok(moved());
     }
-    let present = stored.filter(|stored| stored.is_of(around.stream));
+    let present = stored.filter(|stored| stored.is_of(context.stream));
     let leads_forward = present.is_none_or(|present| *position > present.position);
     let replay = present.and_then(|present| present.replay);
     let led_on = || {
@@ -62,7 +62,7 @@ pub(super) fn follow(
         placed(goes_on.map(|replay| Replay { begins: false, ..replay })).filter(|_| leads_forward)
     };
     if let Some(member) = member {
-        check_member(group, member, around)?;
+        check_member(group, member, context)?;
         // If the position is beyond the end, the partition has lost messages that the member had read. Then the
         // position does not change.
         return Ok(led_on().filter(|_| check_end(*position, extent).is_ok()));
@@ -76,8 +76,8 @@ pub(super) fn follow(
             false => Err(CursorError::NotGiven { group: group.to_owned(), next, given: given.clone() }),
         };
     }
-    let has_members = around.group.is_some();
-    if has_members && (around.stream.is_none() || present.is_none() && stored.is_some()) {
+    let has_members = context.group.is_some();
+    if has_members && (context.stream.is_none() || present.is_none() && stored.is_some()) {
         // The member may have read a stream that is deleted by now, and commit that in good faith.
         return Ok(None);
     }
@@ -98,12 +98,12 @@ pub(super) fn in_transaction(
     set: &SetCursor,
     present: Option<Cursor>,
     next: Option<Cursor>,
-    around: &Circumstances<'_>,
+    context: &CursorContext<'_>,
 ) -> Result<Cursor, CursorError> {
     let group = group_of_cursor(&set.name.cursor);
     let reads = || {
         let (member, partition) = (set.member.as_ref()?, PartitionId::from_wire(set.name.partition)?);
-        Some(around.group?.assignment.reader(&set.name.stream, partition) == Some(&member.consumer))
+        Some(context.group?.assignment.reader(&set.name.stream, partition) == Some(&member.consumer))
     };
     // The partition may have gone to another member and come back, between two heartbeats.
     let first = set.transaction.and_then(|it| it.first_offset);
@@ -116,8 +116,8 @@ pub(super) fn stays(set: &SetCursor) -> CursorError {
     CursorError::GroupStays { group: group_of_cursor(&set.name.cursor).unwrap_or(&set.name.cursor).to_owned() }
 }
 
-fn check_member(group: &str, member: &GroupReader, around: &Circumstances<'_>) -> Result<(), CursorError> {
-    match member.group.as_str() == group && member.has_stayed(around.group) {
+fn check_member(group: &str, member: &GroupReader, context: &CursorContext<'_>) -> Result<(), CursorError> {
+    match member.group.as_str() == group && member.has_stayed(context.group) {
         true => Ok(()),
         false => Err(CursorError::NotInGroup { consumer: member.consumer.clone(), group: group.to_owned() }),
     }
@@ -189,8 +189,8 @@ mod tests {
             transaction: None,
             copy: None,
         };
-        let around = Circumstances { agreed: LogIndex::new(20), stream: Some(STREAM), group };
-        follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &around)
+        let context = CursorContext { agreed: LogIndex::new(20), stream: Some(STREAM), group };
+        follow("g", &set, stored, Some(&PartitionExtent { log_end: LOG_END, given }), is_known, &context)
     }
 
     fn at(position: i64) -> Cursor {

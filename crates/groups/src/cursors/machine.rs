@@ -16,7 +16,7 @@ use liftbridge_metadata_raft::LogIndex;
 use liftbridge_partition::{Marker, Outcome};
 use liftbridge_types::{Offset, PartitionId, StreamId, group_of_cursor};
 
-use super::circumstances::Circumstances;
+use super::context::CursorContext;
 use super::errors::CursorError;
 use super::group_position;
 use super::index::{CursorIndex, MaybeLost};
@@ -180,9 +180,9 @@ impl Cursors {
     }
 
     /// Notes that a client asks for a position on this connection. It may be about to replay.
-    pub fn note_asked(&mut self, name: &CursorName, connection_id: Option<ConnectionId>, around: &Circumstances<'_>) {
+    pub fn note_asked(&mut self, name: &CursorName, connection_id: Option<ConnectionId>, context: &CursorContext<'_>) {
         if let Some(connection_id) = connection_id.filter(|_| self.is_replayed(name)) {
-            self.replaying.note_asked(&name.key(), &connection_id, around.group.map(|group| group.epoch));
+            self.replaying.note_asked(&name.key(), &connection_id, context.group.map(|group| group.epoch));
         }
     }
 
@@ -196,10 +196,10 @@ impl Cursors {
         &self,
         name: &CursorName,
         reader: Option<&GroupReader>,
-        around: &Circumstances<'_>,
+        context: &CursorContext<'_>,
     ) -> Result<i64, CursorError> {
         // Without this check, the position could be one in an earlier stream of the same name.
-        around.check_heard_of(reader.map(|reader| LogIndex::new(reader.epoch.get())))?;
+        context.check_heard_of(reader.map(|reader| LogIndex::new(reader.epoch.get())))?;
         let key = name.key();
         self.check_turn(&key, None)?;
         if reader.is_none() && self.committed.pending.contains_key(&key) {
@@ -207,7 +207,7 @@ impl Cursors {
         }
         let found = if reader.is_some() { self.newest(&key) } else { self.committed.find(&key) };
         let found = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
-        Ok(found.filter(|cursor| cursor.is_of(around.stream)).map_or(-1, |cursor| cursor.position))
+        Ok(found.filter(|cursor| cursor.is_of(context.stream)).map_or(-1, |cursor| cursor.position))
     }
 
     /// The ids of the consumer groups that have positions here, from the first one after `after`.
@@ -254,14 +254,14 @@ impl Cursors {
         set: &SetCursor,
         transaction: Option<Transaction>,
         extent: Option<&PartitionExtent>,
-        around: &Circumstances<'_>,
+        context: &CursorContext<'_>,
     ) -> Result<(), CursorError> {
         let SetCursor { name, position, stream: read, reset, member, connection_id, owner, copy, .. } = set;
         let named = [read.map(StreamId::get), member.as_ref().map(|member| member.epoch.get())];
-        around.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
+        context.check_heard_of(named.into_iter().flatten().max().map(LogIndex::new))?;
         // A client that has read a deleted stream cannot set a position in the new stream of that name.
-        let is_unheard_of = |member: &GroupReader| around.stream.is_some_and(|stream| !member.has_heard_of(stream));
-        if read.is_some_and(|read| around.stream != Some(read)) || member.as_ref().is_some_and(is_unheard_of) {
+        let is_unheard_of = |member: &GroupReader| context.stream.is_some_and(|stream| !member.has_heard_of(stream));
+        if read.is_some_and(|read| context.stream != Some(read)) || member.as_ref().is_some_and(is_unheard_of) {
             return transaction.map_or(Ok(()), |_| Err(group_position::stays(set)));
         }
         let key = name.key();
@@ -269,7 +269,7 @@ impl Cursors {
         let found = self.newest(&key);
         let is_nowhere = matches!(found, Ok(None));
         let stored = found.ok().flatten();
-        let present = stored.filter(|cursor| cursor.is_of(around.stream));
+        let present = stored.filter(|cursor| cursor.is_of(context.stream));
         let (was_copy, is_copy) = (self.is_copy(&key), copy.is_some());
         if present.is_some() && !was_copy && copy.is_some_and(|copy| !copy.replaces_own) {
             return Ok(());
@@ -280,13 +280,13 @@ impl Cursors {
                 let is_read = extent.is_some_and(|extent| extent.given.is_some());
                 let is_known = |connection_id| !is_replayed || self.replaying.is_known(&key, connection_id, is_read);
                 let is_known = *reset || member.is_some() || connection_id.as_ref().is_none_or(is_known);
-                group_position::follow(group, set, stored, extent, is_known, around)?
+                group_position::follow(group, set, stored, extent, is_known, context)?
             }
-            None => Some(Cursor { position: *position, stream: around.stream, replay: None }),
+            None => Some(Cursor { position: *position, stream: context.stream, replay: None }),
         };
         if let Some(transaction) = transaction {
             let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
-            let next = group_position::in_transaction(set, present, next, around)?;
+            let next = group_position::in_transaction(set, present, next, context)?;
             let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
             return self.store(key, Value { cursor, pending, is_copy }, owner.as_ref());
         }
@@ -337,7 +337,7 @@ impl Cursors {
     }
 }
 
-impl Circumstances<'_> {
+impl CursorContext<'_> {
     /// Refuses a request that refers to a newer change than this broker knows. The request may be right, so the
     /// client has to try again.
     fn check_heard_of(&self, named: Option<LogIndex>) -> Result<(), CursorError> {

@@ -103,7 +103,7 @@ pub struct Member {
 
 /// An id that was given out and has not joined yet.
 #[derive(Clone, Debug)]
-pub(super) struct Promise {
+pub(super) struct PendingMember {
     /// When it is forgotten.
     pub(super) end: Millis,
     pub(super) held: Held,
@@ -148,7 +148,7 @@ pub struct Group {
     pub members: BTreeMap<String, Member>,
     /// The ids of the static members, by their instance ids.
     pub(super) instances: BTreeMap<String, String>,
-    pub(super) promised: BTreeMap<String, Promise>,
+    pub(super) promised: BTreeMap<String, PendingMember>,
     /// When members that have not joined, or have not asked for their assignment, are removed.
     pub(super) phase_end: Option<Millis>,
     /// Until when the first rebalance of an empty group waits for more members.

@@ -17,7 +17,7 @@ const OWN_ID_VERSION: i16 = 1;
 
 /// A heartbeat, with what the listener has found out for it.
 #[derive(Debug)]
-pub struct Beat {
+pub struct ConsumerHeartbeat {
     pub request: Request,
     pub joiner: Joiner,
     /// The partitions in the request. `None` = the same as before.
@@ -30,14 +30,14 @@ pub struct Beat {
 
 /// The answer to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct HeartbeatResult {
     pub member_id: String,
     pub epoch: i32,
     /// `None` = the same as before.
     pub assigned: Option<BTreeSet<Partition>>,
 }
 
-impl Beat {
+impl ConsumerHeartbeat {
     /// The rule of the protocol that the request breaks.
     pub fn broken_rule(&self) -> Option<&'static str> {
         let (request, joins) = (&self.request, self.request.member_epoch == JOIN_EPOCH);
@@ -91,7 +91,12 @@ impl Beat {
 }
 
 impl Group {
-    pub(super) fn beat(&mut self, beat: &Beat, catalog: &dyn Catalog, step: &mut Step<'_>) -> Result<Heard, ErrorCode> {
+    pub(super) fn beat(
+        &mut self,
+        beat: &ConsumerHeartbeat,
+        catalog: &dyn Catalog,
+        step: &mut Step<'_>,
+    ) -> Result<HeartbeatResult, ErrorCode> {
         let request = &beat.request;
         if request.server_assignor.as_deref().is_some_and(|name| ![UNIFORM, RANGE].contains(&name)) {
             return Err(ErrorCode::UNSUPPORTED_ASSIGNOR);
@@ -123,10 +128,15 @@ impl Group {
             }
             _ => return Err(ErrorCode::FENCED_MEMBER_EPOCH),
         }
-        Ok(Heard { member_id: request.member_id.clone(), epoch: request.member_epoch, assigned: None })
+        Ok(HeartbeatResult { member_id: request.member_id.clone(), epoch: request.member_epoch, assigned: None })
     }
 
-    fn join_by_beat(&mut self, beat: &Beat, catalog: &dyn Catalog, step: &mut Step<'_>) -> Result<Heard, ErrorCode> {
+    fn join_by_beat(
+        &mut self,
+        beat: &ConsumerHeartbeat,
+        catalog: &dyn Catalog,
+        step: &mut Step<'_>,
+    ) -> Result<HeartbeatResult, ErrorCode> {
         self.copy_classic_members(catalog, step)?;
         let id = if beat.request.member_id.is_empty() { &beat.joiner.unique } else { &beat.request.member_id };
         // A classic process does not say when it stops.
@@ -140,12 +150,18 @@ impl Group {
         self.answer(slot, beat.profile(id, Profile::default(), catalog), beat, step)
     }
 
-    fn answer(&mut self, slot: i32, profile: Profile, beat: &Beat, step: &mut Step<'_>) -> Result<Heard, ErrorCode> {
+    fn answer(
+        &mut self,
+        slot: i32,
+        profile: Profile,
+        beat: &ConsumerHeartbeat,
+        step: &mut Step<'_>,
+    ) -> Result<HeartbeatResult, ErrorCode> {
         self.advance(slot, profile, beat.owns.as_ref(), step)?;
         let member = self.consumers.at(slot);
         let tells = !std::mem::replace(&mut member.is_told, true) || beat.is_full();
         let assigned = tells.then(|| member.assigned.keys().copied().collect());
-        Ok(Heard { member_id: member.profile.id.clone(), epoch: member.epoch, assigned })
+        Ok(HeartbeatResult { member_id: member.profile.id.clone(), epoch: member.epoch, assigned })
     }
 
     fn keep_for_next_process(&mut self, slot: i32, step: &mut Step<'_>) {

@@ -7,7 +7,7 @@ use liftbridge_kafka_codec::messages::join_group::{JoinGroupResponseMember, Requ
 use liftbridge_kafka_codec::{ErrorCode, consumer_protocol};
 
 use super::consumer::Catalog;
-use super::group::{Deferred, Group, Joiner, Member, Phase, Promise, Step};
+use super::group::{Deferred, Group, Joiner, Member, PendingMember, Phase, Step};
 use super::owner_budget::{GROUP_RECORD, Held};
 
 /// The most members of one group.
@@ -87,7 +87,7 @@ impl Group {
             let held = step.room.resize(&Held::default(), member.held(&id).bytes).ok_or(NO_ROOM)?;
             // A client that gives up now leaves no member for which rebalances would wait.
             step.refuse_join(ticket, ErrorCode::MEMBER_ID_REQUIRED, &id);
-            self.promised.insert(id, Promise { end: step.now + i64::from(request.session_timeout_ms), held });
+            self.promised.insert(id, PendingMember { end: step.now + i64::from(request.session_timeout_ms), held });
             (self.owner, self.used_at) = (itself.owner, step.now);
         } else {
             self.add(id, member, &Held::default(), request, step)?;

@@ -14,7 +14,7 @@ use liftbridge_types::{Header, ProducerId};
 use super::consumer::{Catalog, Consumer, Partition};
 use super::fencing::Committer;
 use super::group::{Deferred, Group, Joiner, Phase, Step};
-use super::heartbeats::{Beat, Heard};
+use super::heartbeats::{ConsumerHeartbeat, HeartbeatResult};
 use super::owner_budget::{MEMORY, OwnerBudget};
 use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup, owners_in, pending_in};
 use super::rules::GroupRules;
@@ -181,8 +181,12 @@ impl Groups {
         self.change_for(owner, &request.group_id, |group, step| group.sync(request, ticket, step));
     }
 
-    /// The caller has checked [`Beat::broken_rule`].
-    pub fn consumer_heartbeat(&mut self, beat: &Beat, catalog: &dyn Catalog) -> Result<Heard, ErrorCode> {
+    /// The caller has checked [`ConsumerHeartbeat::broken_rule`].
+    pub fn consumer_heartbeat(
+        &mut self,
+        beat: &ConsumerHeartbeat,
+        catalog: &dyn Catalog,
+    ) -> Result<HeartbeatResult, ErrorCode> {
         self.change_for(beat.joiner.owner.as_ref(), &beat.request.group_id, |group, step| {
             group.beat(beat, catalog, step)
         })

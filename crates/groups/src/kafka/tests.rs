@@ -14,7 +14,7 @@ use super::group::{Deferred, Joiner, Phase};
 use super::record::{Committed, GroupRecord};
 use super::rules::GroupRules;
 use super::state::{Groups, OffsetChange};
-use super::{Beat, Catalog, Committer, Partition, Topic};
+use super::{Catalog, Committer, ConsumerHeartbeat, Partition, Topic};
 use crate::PositionCopy;
 
 const GROUP: &str = "g";

@@ -19,7 +19,7 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId};
 #[derive(Debug)]
 pub struct Liveness {
     timeout: Duration,
-    groups: BTreeMap<GroupId, HeardGroup>,
+    groups: BTreeMap<GroupId, GroupLiveness>,
     /// The time of the last look for silent members.
     looked_at: Option<Duration>,
     /// The last time at which a server of the cluster was missing.
@@ -27,14 +27,14 @@ pub struct Liveness {
 }
 
 #[derive(Debug)]
-struct HeardGroup {
+struct GroupLiveness {
     epoch: GroupEpoch,
     coordinated_since: GroupEpoch,
-    members: BTreeMap<ConsumerId, Heard>,
+    members: BTreeMap<ConsumerId, MemberLiveness>,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct MemberLiveness {
     joined_at: GroupEpoch,
     /// How long the member may be silent.
     timeout: Duration,
@@ -44,7 +44,7 @@ struct Heard {
     has_spoken: bool,
 }
 
-impl Heard {
+impl MemberLiveness {
     fn is_silent(&self, now: Duration) -> bool {
         now.saturating_sub(self.last) >= self.timeout
     }
@@ -91,7 +91,7 @@ impl Liveness {
         let Group { epoch, coordinated_since, .. } = *group;
         let known = self.groups.entry(group.id.clone()).or_insert_with(|| {
             let members = BTreeMap::new();
-            HeardGroup { epoch, coordinated_since, members }
+            GroupLiveness { epoch, coordinated_since, members }
         });
         if known.coordinated_since != coordinated_since {
             known.members.clear();
@@ -103,7 +103,12 @@ impl Liveness {
         });
         for (id, member) in &group.members {
             let (joined_at, timeout) = (member.joined_at, member.timeout.unwrap_or(self.timeout));
-            known.members.entry(id.clone()).or_insert(Heard { joined_at, timeout, last: now, has_spoken: false });
+            known.members.entry(id.clone()).or_insert(MemberLiveness {
+                joined_at,
+                timeout,
+                last: now,
+                has_spoken: false,
+            });
         }
     }
 

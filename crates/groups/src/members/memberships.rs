@@ -31,7 +31,7 @@ const PARTITION_BYTES: usize = 32;
 const CLAIM_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-struct Seat {
+struct MemberCost {
     owner: Option<Owner>,
     bytes: u64,
 }
@@ -43,22 +43,22 @@ struct Claim {
     consumer: ConsumerId,
     /// The group's epoch before the join.
     epoch: GroupEpoch,
-    seat: Seat,
+    cost: MemberCost,
     until: Duration,
 }
 
 /// Names a claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(u64);
+pub struct ClaimId(u64);
 
 /// The memory of all members, by owner.
 #[derive(Debug)]
 pub struct Memberships {
     size: u64,
-    seats: BTreeMap<GroupId, BTreeMap<ConsumerId, Seat>>,
+    costs: BTreeMap<GroupId, BTreeMap<ConsumerId, MemberCost>>,
     /// The oldest first.
-    claims: BTreeMap<Ticket, Claim>,
-    last_ticket: Ticket,
+    claims: BTreeMap<ClaimId, Claim>,
+    last_claim_id: ClaimId,
     holdings: Holdings,
 }
 
@@ -71,8 +71,8 @@ impl Default for Memberships {
 impl Memberships {
     /// A table of this many bytes, without members.
     pub fn of_size(size: u64) -> Self {
-        let (seats, claims, last_ticket, holdings) = Default::default();
-        Self { size, seats, claims, last_ticket, holdings }
+        let (costs, claims, last_claim_id, holdings) = Default::default();
+        Self { size, costs, claims, last_claim_id, holdings }
     }
 
     /// Takes the room for a join. `None` if the owner has none. A member that asks for no new stream needs none.
@@ -82,40 +82,40 @@ impl Memberships {
         state: &ClusterState,
         join: &JoinGroup,
         owner: Option<&Owner>,
-    ) -> Option<Ticket> {
+    ) -> Option<ClaimId> {
         self.pass_time(now);
-        self.last_ticket.0 += 1;
+        self.last_claim_id.0 += 1;
         let group = state.groups().get(join.group.as_str());
         let former = group.and_then(|group| group.members.get(&join.consumer));
         if former.is_some_and(|former| former.streams.is_superset(&join.streams)) {
-            return Some(self.last_ticket);
+            return Some(self.last_claim_id);
         }
         let mut assigned = BTreeSet::from_iter(group.into_iter().flat_map(|group| group.assignment.stream_names()));
-        let seat = Seat { owner: owner.cloned(), bytes: member_bytes(state, &join.streams, &mut assigned) };
-        if !self.holdings.share(owner, self.size).allows(seat.bytes) {
+        let cost = MemberCost { owner: owner.cloned(), bytes: member_bytes(state, &join.streams, &mut assigned) };
+        if !self.holdings.share(owner, self.size).allows(cost.bytes) {
             return None;
         }
-        self.holdings.add(owner, seat.bytes);
+        self.holdings.add(owner, cost.bytes);
         let (epoch, until) = (group.map(|group| group.epoch).unwrap_or_default(), now + CLAIM_TIME);
-        let claim = Claim { group: join.group.clone(), consumer: join.consumer.clone(), epoch, seat, until };
-        self.claims.insert(self.last_ticket, claim);
-        Some(self.last_ticket)
+        let claim = Claim { group: join.group.clone(), consumer: join.consumer.clone(), epoch, cost, until };
+        self.claims.insert(self.last_claim_id, claim);
+        Some(self.last_claim_id)
     }
 
     /// Ends a claim whose join was carried out here, or was rejected.
-    pub fn settle(&mut self, ticket: Ticket) {
-        if let Some(Claim { seat, .. }) = self.claims.remove(&ticket) {
-            self.holdings.remove(seat.owner.as_ref(), seat.bytes);
+    pub fn settle(&mut self, claim_id: ClaimId) {
+        if let Some(Claim { cost, .. }) = self.claims.remove(&claim_id) {
+            self.holdings.remove(cost.owner.as_ref(), cost.bytes);
         }
     }
 
     /// Gives a member without a known owner to the client that speaks for it.
     pub fn hear(&mut self, group: &GroupId, consumer: &ConsumerId, owner: &Owner) {
-        let seat = self.seats.get_mut(group).and_then(|seats| seats.get_mut(consumer));
-        if let Some(seat) = seat.filter(|seat| seat.owner.is_none()) {
-            self.holdings.remove(None, seat.bytes);
-            self.holdings.add(Some(owner), seat.bytes);
-            seat.owner = Some(owner.clone());
+        let cost = self.costs.get_mut(group).and_then(|costs| costs.get_mut(consumer));
+        if let Some(cost) = cost.filter(|cost| cost.owner.is_none()) {
+            self.holdings.remove(None, cost.bytes);
+            self.holdings.add(Some(owner), cost.bytes);
+            cost.owner = Some(owner.clone());
         }
     }
 
@@ -123,15 +123,15 @@ impl Memberships {
     pub fn follow(&mut self, state: &ClusterState, changed: Option<&GroupId>) {
         let ids: BTreeSet<GroupId> = match changed {
             Some(id) => [id.clone()].into(),
-            None => self.seats.keys().chain(state.groups().iter().map(|group| &group.id)).cloned().collect(),
+            None => self.costs.keys().chain(state.groups().iter().map(|group| &group.id)).cloned().collect(),
         };
         for id in ids {
-            let before = self.seats.remove(&id).unwrap_or_default();
-            before.values().for_each(|seat| self.holdings.remove(seat.owner.as_ref(), seat.bytes));
+            let before = self.costs.remove(&id).unwrap_or_default();
+            before.values().for_each(|cost| self.holdings.remove(cost.owner.as_ref(), cost.bytes));
             let Some(group) = state.groups().get(id.as_str()) else { continue };
-            let seats = self.seats_of(state, group, &before);
-            seats.values().for_each(|seat| self.holdings.add(seat.owner.as_ref(), seat.bytes));
-            self.seats.insert(id, seats);
+            let costs = self.costs_of(state, group, &before);
+            costs.values().for_each(|cost| self.holdings.add(cost.owner.as_ref(), cost.bytes));
+            self.costs.insert(id, costs);
         }
     }
 
@@ -142,25 +142,25 @@ impl Memberships {
     }
 
     fn pass_time(&mut self, now: Duration) {
-        while let Some((ticket, _)) = self.claims.first_key_value().filter(|(_, claim)| claim.until <= now) {
-            self.settle(*ticket);
+        while let Some((claim_id, _)) = self.claims.first_key_value().filter(|(_, claim)| claim.until <= now) {
+            self.settle(*claim_id);
         }
     }
 
-    fn seats_of(
+    fn costs_of(
         &self,
         state: &ClusterState,
         group: &Group,
-        before: &BTreeMap<ConsumerId, Seat>,
-    ) -> BTreeMap<ConsumerId, Seat> {
+        before: &BTreeMap<ConsumerId, MemberCost>,
+    ) -> BTreeMap<ConsumerId, MemberCost> {
         let claims = self.claims.values().filter(|claim| claim.group == group.id);
         let (claims, mut assigned) = (BTreeMap::from_iter(claims.map(|it| (&it.consumer, it))), BTreeSet::new());
-        let seats = group.members.iter().map(|(id, member)| {
-            let claimed = claims.get(id).filter(|claim| claim.epoch < member.joined_at).map(|claim| &claim.seat);
-            let owner = claimed.or_else(|| before.get(id)).and_then(|seat| seat.owner.clone());
-            (id.clone(), Seat { owner, bytes: member_bytes(state, &member.streams, &mut assigned) })
+        let costs = group.members.iter().map(|(id, member)| {
+            let claimed = claims.get(id).filter(|claim| claim.epoch < member.joined_at).map(|claim| &claim.cost);
+            let owner = claimed.or_else(|| before.get(id)).and_then(|cost| cost.owner.clone());
+            (id.clone(), MemberCost { owner, bytes: member_bytes(state, &member.streams, &mut assigned) })
         });
-        seats.collect()
+        costs.collect()
     }
 }
 

@@ -106,7 +106,7 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     let stream = broker.kafka().awaited_stream(name).await.ok_or_else(|| Refusal::no_stream(name))?;
     if let Some(count) = wanted.replicas.map(NonZeroU32::get).filter(|count| *count != stream.replica_count) {
         let change =
-            MoveReplicas { change: ReplicaChange::OfStream { stream: name.to_owned(), count }, is_trial: false };
+            MoveReplicas { change: ReplicaChange::OfStream { stream: name.to_owned(), count }, is_dry_run: false };
         gate.change(change, |it| broker.admin().move_replicas(it)).await?.map_err(|it| refused(name, &it))?;
     }
     if let Some(partitions) =

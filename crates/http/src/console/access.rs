@@ -18,7 +18,7 @@ use crate::refusal::Refusal;
 /// A change that a page asks for.
 #[derive(Deserialize)]
 #[serde(tag = "change", rename_all = "snake_case")]
-pub(super) enum Wish {
+pub(super) enum AccessEdit {
     AddRule {
         target: String,
         denies: bool,
@@ -131,25 +131,25 @@ impl HolderParts {
 }
 
 /// Answers with the servers that have not confirmed the change.
-pub(super) async fn change(call: &Call<'_>, wish: Wish) -> Result<Value, Refusal> {
+pub(super) async fn change(call: &Call<'_>, edit: AccessEdit) -> Result<Value, Refusal> {
     let Call { broker, caller, .. } = call;
     let role_change = |role: &str, added, removed| {
         Ok::<_, Refusal>(AccessChange::PutRole { name: check_name(role).map_err(failed)?, added, removed })
     };
-    let changes = match wish {
-        Wish::PutUser { name, password, is_new } => {
+    let changes = match edit {
+        AccessEdit::PutUser { name, password, is_new } => {
             let name = Identity::check_user_name(&name).map_err(failed)?;
             let write = if is_new { UserWrite::Create } else { UserWrite::Replace };
             return answer(caller.put_password(broker, name, Password::new(&password).map_err(failed)?, write).await);
         }
-        Wish::AddRule { target, denies, actions, resource } => {
+        AccessEdit::AddRule { target, denies, actions, resource } => {
             let Resource { kind, name } = parse_resource(&resource)?;
             let actions = ActionSet::named(actions.split(',').map(str::trim)).map_err(failed)?;
             let (target, scope) = (target.parse().map_err(failed)?, Scope::written(kind, name).map_err(failed)?);
             let rule = Rule { target, scope, denies, actions }.checked().map_err(failed)?;
             vec![AccessChange::AddRules { rules: vec![rule], if_version: None }]
         }
-        Wish::RemoveRule { rule } => {
+        AccessEdit::RemoveRule { rule } => {
             // Names may have blanks, so the text cannot be parsed.
             let found = caller.visible_rules()?.1.into_iter().find(|known| known.to_string() == rule);
             vec![AccessChange::RevokeRules {
@@ -157,14 +157,14 @@ pub(super) async fn change(call: &Call<'_>, wish: Wish) -> Result<Value, Refusal
                 if_version: None,
             }]
         }
-        Wish::RemoveUser { name } => vec![AccessChange::RemoveUser(check_name(&name).map_err(failed)?)],
-        Wish::AddMember { role, member } => {
+        AccessEdit::RemoveUser { name } => vec![AccessChange::RemoveUser(check_name(&name).map_err(failed)?)],
+        AccessEdit::AddMember { role, member } => {
             vec![role_change(&role, vec![member.parse().map_err(failed)?], Vec::new())?]
         }
-        Wish::RemoveMember { role, member } => {
+        AccessEdit::RemoveMember { role, member } => {
             vec![role_change(&role, Vec::new(), vec![member.parse().map_err(failed)?])?]
         }
-        Wish::PutQuota { holder, limits } => quota_changes(call, holder.holder()?, &limits)?,
+        AccessEdit::PutQuota { holder, limits } => quota_changes(call, holder.holder()?, &limits)?,
     };
     let mut last = json!({ "behind": [] });
     for change in changes {

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::Console;
 use crate::context;
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::refusal::{Code, Refusal};
 
 /// The most rows of a list in one answer.
@@ -31,7 +31,7 @@ pub(super) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(super) async fn new(console: &'a Console, head: &'a Parts) -> Result<Self, Refusal> {
-        let client = console.api.caller(&Asker::of(head)).await?;
+        let client = console.api.caller(&Requester::of(head)).await?;
         if !console.api.is_on_loopback && client.gate.identity().is_anonymous() {
             let error =
                 "the console is not on loopback, so it needs a login: add a user with `liftbridge-admin users add`";

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::call::{Call, read};
 use super::{Console, cookies};
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::parameters::header_text;
 use crate::refusal::{Refusal, json_line};
 
@@ -39,13 +39,13 @@ pub(super) fn use_cookie(headers: &mut HeaderMap) {
 
 pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
     console.api.started().await?;
-    let (Login { name, secret }, asker) = (read(body, LOGIN_BYTES_MAX).await?, Asker::of(head));
-    let (visitor, _hold) = (asker.visitor()?, asker.hold());
+    let (Login { name, secret }, requester) = (read(body, LOGIN_BYTES_MAX).await?, Requester::of(head));
+    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
     let token = match name.is_empty() {
-        true => visitor.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
+        true => gate_session.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
         false => {
-            visitor
-                .session_token(&visitor.log_in(&Credentials::password(&name, &secret)).await?, SESSION_MAX)
+            gate_session
+                .session_token(&gate_session.log_in(&Credentials::password(&name, &secret)).await?, SESSION_MAX)
                 .await?
                 .text
         }
@@ -57,10 +57,11 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
 pub(super) async fn renew(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
     skip(body).await;
     console.api.started().await?;
-    let (asker, token) = (Asker::of(head), header_text(&head.headers, "authorization").trim_start_matches("Bearer "));
-    let (visitor, _hold) = (asker.visitor()?, asker.hold());
-    let login = visitor.log_in(&Credentials::Token(token.to_owned())).await?;
-    Ok(with_cookie(console, head, &visitor.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
+    let (requester, token) =
+        (Requester::of(head), header_text(&head.headers, "authorization").trim_start_matches("Bearer "));
+    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
+    let login = gate_session.log_in(&Credentials::Token(token.to_owned())).await?;
+    Ok(with_cookie(console, head, &gate_session.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
 }
 
 pub(super) async fn log_out(console: &Console, head: &Parts, body: Body) -> Response {

@@ -73,10 +73,10 @@ impl RequestBody {
     /// Reads the whole body, within the room of the client's connection.
     pub(crate) async fn read_small(
         &mut self,
-        visitor: &liftbridge_gate::Visitor,
+        gate_session: &liftbridge_gate::GateSession,
         bytes_max: usize,
     ) -> Result<SmallBody, Refusal> {
-        let (mut bytes, mut room) = (Vec::new(), visitor.claim());
+        let (mut bytes, mut room) = (Vec::new(), gate_session.claim());
         while let Some(piece) = self.next_piece().await? {
             if bytes.len() + piece.len() > bytes_max {
                 return Err(Refusal::new(Code::TooLarge, format!("the body has more than {bytes_max} bytes")));

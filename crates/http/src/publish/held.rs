@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use liftbridge_auth::Owner;
-use liftbridge_gate::Visitor;
+use liftbridge_gate::GateSession;
 use liftbridge_ingest_formats::WHOLE_BODY_BYTES_MAX;
-use liftbridge_pool::{Claim, Pace, TooSlow};
+use liftbridge_pool::{Claim, ReadDeadline, TooSlow};
 use tokio::time::{Instant, timeout};
 
 use super::body::RequestBody;
@@ -35,13 +35,14 @@ impl HeldBody {
     /// Reads until the body ends or has more than 16 MiB. It reads nothing while there is no room.
     pub(super) async fn read(
         api: &Api,
-        visitor: &Visitor,
+        gate_session: &GateSession,
         owner: &Owner,
         body: &mut RequestBody,
     ) -> Result<Self, Refusal> {
         body.check_encoding()?;
-        let mut held = Self { pieces: VecDeque::new(), is_whole: false, room: visitor.claim_in(&api.bodies, owner) };
-        let (mut bytes, mut pace) = (0, Pace::new(visitor.request_time()));
+        let mut held =
+            Self { pieces: VecDeque::new(), is_whole: false, room: gate_session.claim_in(&api.bodies, owner) };
+        let (mut bytes, mut read_deadline) = (0, ReadDeadline::new(gate_session.request_time()));
         while bytes <= WHOLE_BODY_BYTES_MAX {
             let size = bytes + body.decompressor_bytes();
             if !held.room.try_resize(size) {
@@ -49,17 +50,17 @@ impl HeldBody {
                 let grown = api.lifetime.stopping.run_until_cancelled(growing).await.ok_or_else(Refusal::stopping)?;
                 grown.map_err(|_| held.room.refuse())?;
                 // The wait was not the client's fault.
-                pace = Pace::new(visitor.request_time());
+                read_deadline = ReadDeadline::new(gate_session.request_time());
             }
             let sent_before = body.sent_bytes();
             let Some(piece) = body.next_piece().await? else { return Ok(Self { is_whole: true, ..held }) };
             // A script may make a small body as slowly as it likes.
             if bytes < PACED_BYTES_MIN {
-                pace = Pace::new(visitor.request_time());
-            } else if pace.deadline() < Instant::now() {
+                read_deadline = ReadDeadline::new(gate_session.request_time());
+            } else if read_deadline.deadline() < Instant::now() {
                 return Err(Refusal::new(Code::Timeout, TooSlow::of(Some(owner)).to_string()));
             }
-            pace.on_bytes((body.sent_bytes() - sent_before).try_into().unwrap_or(usize::MAX));
+            read_deadline.on_bytes((body.sent_bytes() - sent_before).try_into().unwrap_or(usize::MAX));
             bytes += piece.len();
             match held.pieces.back_mut().filter(|last| last.len() + piece.len() <= PIECE_BYTES_MAX) {
                 Some(last) => last.extend_from_slice(&piece),

@@ -11,7 +11,7 @@ const OPEN_ROWS_MAX: usize = 256 * 1024;
 
 /// What is known about a good row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum RowOutcome {
     /// The broker does not have it yet.
     Gathered,
     /// The broker has it, and has not answered.
@@ -35,20 +35,22 @@ pub(super) struct RowLedger {
 #[derive(Debug)]
 struct OpenRow {
     number: u64,
-    fate: Fate,
+    fate: RowOutcome,
 }
 
 impl RowLedger {
     /// Takes the row with the next ticket.
     pub(super) fn add(&mut self, number: u64) {
-        self.open.push_back(OpenRow { number, fate: Fate::Gathered });
+        self.open.push_back(OpenRow { number, fate: RowOutcome::Gathered });
     }
 
-    pub(super) fn note(&mut self, ticket: usize, fate: Fate) {
+    pub(super) fn note(&mut self, ticket: usize, fate: RowOutcome) {
         if let Some(row) = ticket.checked_sub(self.first_open_ticket).and_then(|at| self.open.get_mut(at)) {
             row.fate = fate;
         }
-        while let Some(row) = self.open.pop_front_if(|row| !matches!(row.fate, Fate::Gathered | Fate::UnderWay)) {
+        while let Some(row) =
+            self.open.pop_front_if(|row| !matches!(row.fate, RowOutcome::Gathered | RowOutcome::UnderWay))
+        {
             self.first_open_ticket += 1;
             self.list(&row);
         }
@@ -70,9 +72,9 @@ impl RowLedger {
     fn list(&mut self, &OpenRow { number, fate }: &OpenRow) {
         let has_room = self.lists.stored_rows.len() + self.lists.unknown_rows.len() < RANGES_MAX;
         let ranges = match fate {
-            Fate::Gathered | Fate::Refused => return,
-            Fate::Stored => &mut self.lists.stored_rows,
-            Fate::UnderWay | Fate::Unknown => &mut self.lists.unknown_rows,
+            RowOutcome::Gathered | RowOutcome::Refused => return,
+            RowOutcome::Stored => &mut self.lists.stored_rows,
+            RowOutcome::UnderWay | RowOutcome::Unknown => &mut self.lists.unknown_rows,
         };
         match ranges.last_mut() {
             Some([_, last]) if *last + 1 == number => *last = number,
@@ -91,7 +93,14 @@ mod tests {
         let mut ledger = RowLedger::default();
         // Row 3 is bad, and row 8 is never handed over.
         [1, 2, 4, 5, 6, 7, 8].into_iter().for_each(|number| ledger.add(number));
-        let fates = [Fate::Stored, Fate::Stored, Fate::Refused, Fate::Stored, Fate::Unknown, Fate::UnderWay];
+        let fates = [
+            RowOutcome::Stored,
+            RowOutcome::Stored,
+            RowOutcome::Refused,
+            RowOutcome::Stored,
+            RowOutcome::Unknown,
+            RowOutcome::UnderWay,
+        ];
         fates.into_iter().enumerate().rev().for_each(|(ticket, fate)| ledger.note(ticket, fate));
         assert_eq!(ledger.finish(), RowLists { stored_rows: vec![[1, 2], [5, 5]], unknown_rows: vec![[6, 7]] });
     }
@@ -101,7 +110,7 @@ mod tests {
         let mut ledger = RowLedger::default();
         for ticket in 0..30_000 {
             ledger.add(ticket as u64 + 1);
-            ledger.note(ticket, if ticket % 2 == 0 { Fate::Stored } else { Fate::Refused });
+            ledger.note(ticket, if ticket % 2 == 0 { RowOutcome::Stored } else { RowOutcome::Refused });
         }
         let lists = ledger.finish();
         assert_eq!((lists.stored_rows.len(), lists.unknown_rows), (RANGES_MAX, vec![[20_001, 29_999]]));

@@ -11,10 +11,10 @@ use liftbridge_ingest_formats::{BadRow, Parser, Reach};
 use liftbridge_types::{AckPolicy, Message};
 
 use super::expansion::{self, expanded_bytes};
-use super::payment::Payment;
 use super::plan::Plan;
+use super::quota_charge::QuotaCharge;
 use super::report::Report;
-use super::row_ledger::{Fate, RowLedger};
+use super::row_ledger::{RowLedger, RowOutcome};
 use crate::context::{Api, Caller};
 use crate::refusal::{Refusal, Stored};
 
@@ -34,7 +34,7 @@ pub(super) struct Storing<'a> {
     name: Arc<str>,
     plan: &'a Plan,
     pass: Pass,
-    payment: Payment,
+    charge: QuotaCharge,
     /// What the body has expanded to so far, and the bytes of the messages that were handed over.
     expanded_bytes: u64,
     handed_bytes: u64,
@@ -59,7 +59,7 @@ impl<'a> Storing<'a> {
         caller: &'a Caller,
         stream: &'a StreamOutline,
         plan: &'a Plan,
-        payment: Payment,
+        charge: QuotaCharge,
     ) -> Self {
         let report = Report {
             stream: stream.name.as_str().to_owned(),
@@ -74,7 +74,7 @@ impl<'a> Storing<'a> {
             name: stream.name.as_str().into(),
             plan,
             pass: caller.gate.pass(),
-            payment,
+            charge,
             expanded_bytes: 0,
             handed_bytes: 0,
             publisher: Publisher::new(caller.broker.answering_within(plan.timeout)),
@@ -95,7 +95,7 @@ impl<'a> Storing<'a> {
     /// # Errors
     /// When the body expands too far.
     pub(super) async fn follow(&mut self, parser: &Parser, sent_bytes: u64) -> Result<(), Refusal> {
-        if self.payment.unpaid(self.expanded_bytes) >= 2 * GATHERED_BYTES_MAX as u64 {
+        if self.charge.unpaid(self.expanded_bytes) >= 2 * GATHERED_BYTES_MAX as u64 {
             self.wait_for_quota().await;
         }
         self.expanded_bytes = expanded_bytes(parser);
@@ -133,7 +133,7 @@ impl<'a> Storing<'a> {
     /// Hands the last rows over and waits for all outcomes. Also gives the reason if a good row was not acknowledged.
     pub(super) async fn finish(mut self) -> (Report, Option<Refusal>) {
         self.hand_over().await;
-        self.payment.pay_refused(self.expanded_bytes);
+        self.charge.pay_refused(self.expanded_bytes);
         let waits = self.plan.ack_policy != AckPolicy::None;
         self.wait_for_outcomes(if waits { 0 } else { usize::MAX }).await;
         if self.failure.is_some() {
@@ -177,7 +177,7 @@ impl<'a> Storing<'a> {
             match self.pass.admit(publish) {
                 Ok(publish) => {
                     self.under_way += 1;
-                    self.ledger.note(number, Fate::UnderWay);
+                    self.ledger.note(number, RowOutcome::UnderWay);
                     if let Some(waiting) =
                         self.publisher.publish(publish, PublishReply::queued(self.replies.clone(), number))
                     {
@@ -194,7 +194,7 @@ impl<'a> Storing<'a> {
     }
 
     async fn wait_for_quota(&mut self) {
-        if let Some(delay) = self.payment.pay(self.expanded_bytes.max(self.handed_bytes)) {
+        if let Some(delay) = self.charge.pay(self.expanded_bytes.max(self.handed_bytes)) {
             self.api.lifetime.stopping.run_until_cancelled(delay).await;
         }
     }
@@ -213,9 +213,9 @@ impl<'a> Storing<'a> {
             while let Some(QueuedOutcome { ticket, outcome }) = self.outcomes.pop_front() {
                 self.under_way = self.under_way.saturating_sub(1);
                 let fate = match &outcome {
-                    Ok(_) => Fate::Stored,
-                    Err(error) if error.may_be_stored() => Fate::Unknown,
-                    Err(_) => Fate::Refused,
+                    Ok(_) => RowOutcome::Stored,
+                    Err(error) if error.may_be_stored() => RowOutcome::Unknown,
+                    Err(_) => RowOutcome::Refused,
                 };
                 self.ledger.note(ticket, fate);
                 match outcome {

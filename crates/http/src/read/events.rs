@@ -34,7 +34,7 @@ pub(super) async fn events(api: Arc<Api>, mut request: ReadRequest) -> Result<Re
     let reader = match Reader::open(&api, &request).await {
         Ok(reader) => Some(reader),
         // A browser never reopens an event stream that was refused.
-        Err(_) if request.asker.visitor()?.is_refused() => return Ok(come_again()),
+        Err(_) if request.requester.gate_session()?.is_refused() => return Ok(come_again()),
         Err(refusal) if refusal.code == Code::Unavailable => {
             // The page must not miss what is published until the read begins.
             if matches!(request.start, Start::At(StartPosition::NewOnly | StartPosition::Latest)) {

@@ -36,7 +36,7 @@ pub(super) async fn page(api: &Api, request: &ReadRequest) -> Result<Response, R
     let (begun, stopping) = (Instant::now(), &api.lifetime.stopping);
     let (mut json, mut gaps, mut count) = (br#"{"messages":["#.to_vec(), Vec::new(), 0);
     // A page ends early if its user has no room for more.
-    let mut room = request.asker.visitor()?.claim();
+    let mut room = request.requester.gate_session()?.claim();
     while count < request.limit
         && json.len() < PAGE_BYTES_TARGET
         && room.try_resize(json.len() / STEP_BYTES * STEP_BYTES)

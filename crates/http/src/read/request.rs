@@ -10,7 +10,7 @@ use liftbridge_types::parse_time;
 use super::item::Values;
 use super::position::Position;
 use crate::context::name_in;
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::parameters::{Known, Parameters, header_text};
 use crate::refusal::Refusal;
 
@@ -20,7 +20,7 @@ const WAIT_SECONDS_MAX: u64 = 60;
 
 /// How the messages are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum ResponseMode {
     /// Some of them, as one JSON object.
     Page,
     /// All that there are, one on each line.
@@ -29,7 +29,7 @@ pub(super) enum Way {
     WebSocket,
 }
 
-impl Way {
+impl ResponseMode {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let has = |header: &str, word: &str| header_text(headers, header).to_ascii_lowercase().contains(word);
         match () {
@@ -61,7 +61,7 @@ pub(crate) enum Start {
 /// The parameters of a read.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadRequest {
-    pub(super) asker: Asker,
+    pub(super) requester: Requester,
     pub(super) stream: String,
     /// `None` = all partitions.
     pub(super) partition: Option<u32>,
@@ -82,10 +82,10 @@ impl ReadRequest {
     pub(crate) fn new(head: &Parts, stream: &str, partition: Option<u32>, from: &str) -> Result<Self, Refusal> {
         let invalid =
             || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z or -1h");
-        let (asker, stream, start) = (Asker::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
+        let (requester, stream, start) = (Requester::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
         let query = head.uri.query().unwrap_or_default().as_bytes();
         Ok(Self {
-            asker,
+            requester,
             stream,
             partition,
             start,
@@ -97,7 +97,7 @@ impl ReadRequest {
         })
     }
 
-    pub(super) fn parse(way: Way, known: Known, head: &Parts) -> Result<Self, Refusal> {
+    pub(super) fn parse(way: ResponseMode, known: Known, head: &Parts) -> Result<Self, Refusal> {
         let mut parameters = Parameters::parse(head.uri.query(), known)?;
         parameters.text("access_token");
         let from = parameters.value(
@@ -111,10 +111,13 @@ impl ReadRequest {
             parameters.add_header("last_event_id", &head.headers, "Last-Event-ID")?;
         }
         let resumed = parameters.value("last_event_id", "the id of an event", Position::parse)?.map(Start::After);
-        let usual =
-            if matches!(way, Way::Page | Way::Export) { StartPosition::Earliest } else { StartPosition::NewOnly };
+        let usual = if matches!(way, ResponseMode::Page | ResponseMode::Export) {
+            StartPosition::Earliest
+        } else {
+            StartPosition::NewOnly
+        };
         let mut request = Self {
-            asker: Asker::of(head),
+            requester: Requester::of(head),
             stream: name_in(head),
             partition: parameters.partition()?,
             start: resumed.or(from).unwrap_or(Start::At(usual)),
@@ -125,14 +128,14 @@ impl ReadRequest {
             credit: None,
         };
         match way {
-            Way::Page => {
+            ResponseMode::Page => {
                 request.limit = parameters.number("limit", 1..=PAGE_MESSAGES_MAX)?.unwrap_or(PAGE_MESSAGES_DEFAULT);
                 request.wait =
                     Duration::from_secs(parameters.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or_default());
             }
-            Way::Export => request.limit = parameters.number("limit", 1..=u64::MAX)?.unwrap_or(u64::MAX),
-            Way::WebSocket => request.credit = parameters.number("credit", 0..=u64::MAX)?,
-            Way::Events => {}
+            ResponseMode::Export => request.limit = parameters.number("limit", 1..=u64::MAX)?.unwrap_or(u64::MAX),
+            ResponseMode::WebSocket => request.credit = parameters.number("credit", 0..=u64::MAX)?,
+            ResponseMode::Events => {}
         }
         let misplaced = |name| Refusal::bad_parameter(format!("`{name}` has no meaning for {}", way.name()));
         parameters.left_over().map_or(Ok(request), |name| Err(misplaced(name)))

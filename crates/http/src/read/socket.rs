@@ -2,7 +2,7 @@
 //!
 //! A page cannot see why an upgrade has failed. So every refusal comes after the upgrade, as a frame and a close code.
 
-mod link;
+mod connection;
 mod publishes;
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use axum::extract::ws::{Message, WebSocketUpgrade};
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::FutureExt as _;
-use liftbridge_listener::ValveHandle;
+use liftbridge_listener::ThrottleHandle;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -24,7 +24,7 @@ use crate::context::Api;
 use crate::metric_names::count_reader;
 use crate::refusal::{Code, Refusal};
 use crate::under_way::ConnectionInUse;
-use link::{Close, Link};
+use connection::{Close, SocketConnection};
 use publishes::Publishes;
 
 const SUBPROTOCOL: &str = "liftbridge.v1";
@@ -57,35 +57,37 @@ pub(super) async fn upgrade(
     let upgrade = upgrade.map_err(|rejection| Refusal::bad_parameter(rejection.body_text()))?;
     let frame_bytes_max = api.message_bytes_max / 2 * 3 + FRAME_SLACK_BYTES;
     let in_use = head.extensions.remove::<ConnectionInUse>();
-    let valve = head.extensions.remove::<ValveHandle>().unwrap_or_default();
+    let throttle = head.extensions.remove::<ThrottleHandle>().unwrap_or_default();
     let upgrade =
         upgrade.protocols([SUBPROTOCOL]).read_buffer_size(READ_BUFFER_BYTES).write_buffer_size(FRAME_BYTES_TARGET);
     Ok(upgrade.max_message_size(frame_bytes_max).max_frame_size(frame_bytes_max).on_upgrade(async move |socket| {
         let _held = (in_use, count_reader("websocket"));
-        api.lifetime.cut.run_until_cancelled(serve(&api, Link::new(socket, valve), request)).await;
+        api.lifetime.cut.run_until_cancelled(serve(&api, SocketConnection::new(socket, throttle), request)).await;
     }))
 }
 
-async fn serve(api: &Api, mut link: Link, request: Result<ReadRequest, Refusal>) {
+async fn serve(api: &Api, mut connection: SocketConnection, request: Result<ReadRequest, Refusal>) {
     let opening = async {
         let request = request?;
         let reader = Reader::open(api, &request).await?;
-        link.count_frames(request.asker.visitor()?.claim());
+        connection.count_frames(request.requester.gate_session()?.claim());
         Ok::<_, Refusal>((reader, request))
     };
     let close = match opening.await {
         Ok((reader, request)) => {
             let publishes = Publishes::new(api, Arc::clone(reader.source()), request.partition);
-            Session { api, link: &mut link, reader, publishes, credit: request.credit, is_quiet: true }.run().await
+            Session { api, connection: &mut connection, reader, publishes, credit: request.credit, is_quiet: true }
+                .run()
+                .await
         }
         Err(refusal) => Close::refused(refusal),
     };
-    link.close(close).await;
+    connection.close(close).await;
 }
 
 struct Session<'a> {
     api: &'a Api,
-    link: &'a mut Link,
+    connection: &'a mut SocketConnection,
     reader: Reader,
     publishes: Publishes<'a>,
     /// How many more messages the page has asked for; `None` = it takes all.
@@ -101,7 +103,7 @@ impl Session<'_> {
         while close.is_heard() && self.publishes.has_unanswered() {
             let answers = self.api.lifetime.giving_up.run_until_cancelled(self.publishes.answers()).await;
             let answers = answers.unwrap_or_else(|| self.publishes.give_up());
-            if self.link.send(answers).await.is_err() {
+            if self.connection.send(answers).await.is_err() {
                 break;
             }
         }
@@ -116,15 +118,15 @@ impl Session<'_> {
             let is_listening = self.publishes.has_room();
             tokio::select! {
                 () = self.api.lifetime.stopping.cancelled() => return Err(Close::stopping()),
-                answers = self.publishes.answers() => self.link.send(answers).await?,
-                frame = self.link.receive(), if is_listening => self.on_frames(frame)?,
+                answers = self.publishes.answers() => self.connection.send(answers).await?,
+                frame = self.connection.receive(), if is_listening => self.on_frames(frame)?,
                 read = self.reader.wait(), if self.credit != Some(0) => {
                     read.map_err(Close::interrupted)?;
                     self.send_items().await?;
                 }
                 _ = heartbeat.tick() => {
                     // While the server reads nothing, it misses the page's answer.
-                    self.link.ping(is_listening).await?;
+                    self.connection.ping(is_listening).await?;
                     if std::mem::replace(&mut self.is_quiet, true) {
                         self.send_position().await?;
                     }
@@ -139,7 +141,7 @@ impl Session<'_> {
         source.caller.check_exists(&source.stream).map_err(Close::interrupted)?;
         let mut handled = self.on_frame(first);
         for _ in 1..FRAMES_IN_A_ROW_MAX {
-            let next = (handled.is_ok() && self.publishes.has_room()).then(|| self.link.receive().now_or_never());
+            let next = (handled.is_ok() && self.publishes.has_room()).then(|| self.connection.receive().now_or_never());
             let Some(frame) = next.flatten() else { break };
             handled = self.on_frame(frame);
         }
@@ -166,7 +168,7 @@ impl Session<'_> {
             let mut json = br#"{"gap":"#.to_vec();
             self.reader.take(&mut json);
             json.push(b'}');
-            return self.link.send(vec![json]).await;
+            return self.connection.send(vec![json]).await;
         }
         let (mut json, mut count) = (br#"{"messages":["#.to_vec(), 0);
         let count_max = self.credit.map_or(FRAME_MESSAGES_MAX, |credit| credit.min(FRAME_MESSAGES_MAX));
@@ -189,6 +191,6 @@ impl Session<'_> {
         json.extend_from_slice(br#""next":""#);
         self.reader.position().write(&mut json);
         json.extend_from_slice(br#""}"#);
-        self.link.send(vec![json]).await
+        self.connection.send(vec![json]).await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::{Action, Limit};
 use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, Record, StartPosition, StreamOutline};
-use liftbridge_gate::{Slot, Visitor};
+use liftbridge_gate::{GateSession, Slot};
 use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -34,7 +34,7 @@ pub(super) struct Source {
     pub(super) caller: Caller,
     pub(super) stream: StreamOutline,
     pub(super) isolation: Isolation,
-    visitor: Visitor,
+    gate_session: GateSession,
 }
 
 /// A read that may begin.
@@ -48,7 +48,7 @@ pub(super) struct Admitted {
 impl Source {
     /// Checks the client's rights and limits, and chooses the partitions.
     pub(super) async fn open(api: &Api, request: &ReadRequest) -> Result<Admitted, Refusal> {
-        let caller = api.caller(&request.asker).await?;
+        let caller = api.caller(&request.requester).await?;
         let stream = caller.outline(Action::Subscribe, &request.stream).await?;
         let slot = caller.gate.open_subscription()?;
         caller.wait_for_turn(Limit::Fetch).await?;
@@ -63,9 +63,9 @@ impl Source {
             }
             None => 0..count,
         };
-        let visitor = request.asker.visitor()?.clone();
+        let gate_session = request.requester.gate_session()?.clone();
         Ok(Admitted {
-            source: Arc::new(Self { caller, stream, isolation: request.isolation, visitor }),
+            source: Arc::new(Self { caller, stream, isolation: request.isolation, gate_session }),
             partitions,
             slot,
         })
@@ -73,7 +73,7 @@ impl Source {
 
     /// The next step of decoding these messages.
     pub(super) fn decode_step(&self, records: Arc<[Record]>, bytes_target: usize) -> DecodeStep<'_> {
-        let memory = self.visitor.with_allowance(self.caller.gate.claim_for_deliveries());
+        let memory = self.gate_session.with_allowance(self.caller.gate.claim_for_deliveries());
         DecodeStep { caller: &self.caller, stream: self.stream.name.as_str(), records, memory, bytes_target }
     }
 

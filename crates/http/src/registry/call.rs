@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Answered, Failure};
 use crate::context::Api;
-use crate::login::Asker;
+use crate::login::Requester;
 use crate::publish::{RequestBody, SmallBody};
 
 /// In JSON, the text of a schema can be several times as long.
@@ -31,8 +31,10 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) async fn new(api: &Api, head: &Parts, body: Body) -> Answered<Self> {
-        let (asker, mut body) = (Asker::of(head), RequestBody::new(head, body, api.lifetime.stopping.clone()));
-        let read = async { Ok((api.caller(&asker).await?, body.read_small(asker.visitor()?, BODY_BYTES_MAX).await?)) };
+        let (requester, mut body) = (Requester::of(head), RequestBody::new(head, body, api.lifetime.stopping.clone()));
+        let read = async {
+            Ok((api.caller(&requester).await?, body.read_small(requester.gate_session()?, BODY_BYTES_MAX).await?))
+        };
         let read: Result<_, crate::refusal::Refusal> = read.await;
         let (client, body) = match read {
             Ok(read) => read,

@@ -10,8 +10,8 @@ use liftbridge_kafka_codec::{APIS, Call as _, ErrorCode, Frame, RequestHeader};
 
 use super::PRODUCE;
 use super::features::{self, Feature};
-use crate::offer::Offer;
 use crate::session::Session;
+use crate::supported_apis::SupportedApis;
 
 /// Older clients fail on a feature whose lowest version is 0.
 const SUPPORTED_FEATURES_VERSION: i16 = 4;
@@ -40,7 +40,7 @@ pub(super) fn refuse_version(header: RequestHeader) -> Frame {
     RequestHeader { version: 0, ..header }.response::<Request>(&response)
 }
 
-fn listed(offer: Offer, version: i16) -> Response {
+fn listed(offer: SupportedApis, version: i16) -> Response {
     let api_keys = APIS.iter().filter_map(|api| Some(offered(api.key, &offer.versions(api)?))).collect();
     let response = Response { api_keys, ..Response::default() };
     if offer.level < TRANSACTIONS_LEVEL {

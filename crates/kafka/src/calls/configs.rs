@@ -191,7 +191,7 @@ pub(super) async fn alter(
 async fn change(
     client: &Client,
     (resource_type, name): (i8, &str),
-    is_trial: bool,
+    is_dry_run: bool,
     change: impl FnOnce(&mut OwnConfigs) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     if resource_type != TOPIC {
@@ -207,7 +207,7 @@ async fn change(
     let before = OwnConfigs::of(&client.topic(name)?.overrides, client.broker().kafka().stream_defaults());
     let mut after = before.clone();
     change(&mut after)?;
-    if is_trial || after == before {
+    if is_dry_run || after == before {
         return Ok(());
     }
     let (changes, unset) = after.changes_since(&before);

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use liftbridge_auth::Resource;
-use liftbridge_groups::kafka::{Beat, Catalog, Consumer, Group, Groups, Heard, Partition, Topic};
+use liftbridge_groups::kafka::{
+    Catalog, Consumer, ConsumerHeartbeat, Group, Groups, HeartbeatResult, Partition, Topic,
+};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::consumer_group_describe::{self as describe, DescribedGroup};
 use liftbridge_kafka_codec::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
@@ -40,8 +42,14 @@ pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, n
     let times = group_configs::CONSUMER_TIMES.of(queue.as_deref(), &client.context.config.groups);
     // Without one of its own, a member follows the setting of whichever server coordinates it.
     let session_timeout_ms = times.own_session_ms.unwrap_or(0);
-    let beat = Beat { request, joiner: joiner(client, version, named), owns, matching: Vec::new(), session_timeout_ms };
-    let Heard { member_id, epoch, assigned } = match hear(client, beat).await {
+    let beat = ConsumerHeartbeat {
+        request,
+        joiner: joiner(client, version, named),
+        owns,
+        matching: Vec::new(),
+        session_timeout_ms,
+    };
+    let HeartbeatResult { member_id, epoch, assigned } = match hear(client, beat).await {
         Ok(heard) => heard,
         Err(failure) => {
             return Response { error_code: failure.code, error_message: failure.text, ..Response::default() };
@@ -58,7 +66,7 @@ pub(super) async fn heartbeat(client: &Client, request: Request, version: i16, n
     }
 }
 
-async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
+async fn hear(client: &Client, mut beat: ConsumerHeartbeat) -> Result<HeartbeatResult, Failure> {
     let Request { group_id, subscribed_topic_names, .. } = &beat.request;
     admit_member(client, group_id)?;
     if client.broker().queues().known(group_id).is_some_and(|queue| queue.is_share_group) {
@@ -83,7 +91,7 @@ async fn hear(client: &Client, mut beat: Beat) -> Result<Heard, Failure> {
 }
 
 /// The topics that match the pattern of the member.
-async fn matching_topics(client: &Client, beat: &Beat) -> Result<Vec<String>, Failure> {
+async fn matching_topics(client: &Client, beat: &ConsumerHeartbeat) -> Result<Vec<String>, Failure> {
     let Request { group_id, member_id, subscribed_topic_names, subscribed_topic_regex, .. } = &beat.request;
     if subscribed_topic_regex.is_some() || beat.request.member_epoch <= 0 {
         return topics_of_pattern(client, subscribed_topic_regex.clone().unwrap_or_default()).await;

@@ -74,7 +74,7 @@ async fn create(
     client: &Client,
     broker: &Broker,
     topic: &CreatableTopic,
-    is_trial: bool,
+    is_dry_run: bool,
 ) -> Result<CreatableTopicResult, Failure> {
     let assignments = assignments_of(client, topic)?;
     let (partitions, replicas) = counts_of(client, topic, &assignments)?;
@@ -95,7 +95,7 @@ async fn create(
         replication_factor: ReplicationFactor::Count(replicas),
         overrides,
     };
-    if is_trial {
+    if is_dry_run {
         client.caller.confirm(&stream).map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
         broker.kafka().stream(&topic.name).map_or(Ok(()), |_| Err(CreateStreamError::Exists))?;
     } else {
@@ -208,7 +208,12 @@ pub(super) async fn create_partitions(
     create_partitions::Response { results, throttle_time_ms: 0 }
 }
 
-async fn grow(client: &Client, broker: &Broker, topic: &CreatePartitionsTopic, is_trial: bool) -> Result<(), Failure> {
+async fn grow(
+    client: &Client,
+    broker: &Broker,
+    topic: &CreatePartitionsTopic,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
     let stream = client.topic(&topic.name)?;
     let present = i32::try_from(stream.partitions.len()).unwrap_or(i32::MAX);
     if topic.count <= present || topic.count.unsigned_abs() > PARTITIONS_PER_STREAM_MAX {
@@ -222,7 +227,7 @@ async fn grow(client: &Client, broker: &Broker, topic: &CreatePartitionsTopic, i
         return Err(Failure::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, "each new partition needs one assignment"));
     }
     let request = broker.streams().request_partitions(topic.name.clone(), topic.count.unsigned_abs());
-    if is_trial {
+    if is_dry_run {
         return client.caller.confirm(&request).map_err(|refusal| Failure::refused(Kind::Stream, &refusal));
     }
     Failure::of_change(client.caller.change(request, |it| broker.streams().add_partitions(it)).await)?;

@@ -7,8 +7,8 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 
 use crate::failure::Failure;
-use crate::offer::Offer;
 use crate::session::Client;
+use crate::supported_apis::SupportedApis;
 
 /// A feature that has this version from a feature level on.
 pub(super) struct Feature {
@@ -29,14 +29,14 @@ const FEATURES: [Feature; 4] = [
     Feature { name: "transaction.version", lowest: 0, version: 2, level: TRANSACTIONS_LEVEL },
 ];
 
-pub(super) fn of(offer: Offer) -> impl Iterator<Item = &'static Feature> {
+pub(super) fn of(offer: SupportedApis) -> impl Iterator<Item = &'static Feature> {
     FEATURES.iter().filter(move |feature| offer.level >= feature.level)
 }
 
 /// Succeeds if the features have these versions already. So a script that turns them on works.
 pub(super) async fn update(client: &Client, request: Request, _version: i16) -> Response {
     let check = |FeatureUpdate { feature, max_version_level, .. }: &FeatureUpdate| {
-        let present = of(Offer::of(client.broker())).find(|it| it.name == feature).map_or(0, |it| it.version);
+        let present = of(SupportedApis::of(client.broker())).find(|it| it.name == feature).map_or(0, |it| it.version);
         let text = format!(
             "`{feature:.100}` stays at version {present}: features follow the cluster's feature level, which \
              `liftbridge-admin cluster upgrade finalize` raises"

@@ -18,8 +18,8 @@ use tokio::task::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
 use super::Reply;
-use super::produce_effort::{Effort, until};
-use super::produce_targets::{Target, Terms};
+use super::produce_cost::{ProduceCost, until};
+use super::produce_targets::{ProduceOptions, Target};
 use super::sequences::{Stored, TopicPartition};
 use crate::failure::{BadRecord, Failure};
 use crate::session::{Client, Closing};
@@ -42,7 +42,7 @@ struct Checked {
 
 /// The batches for one partition, after they were handed over.
 #[derive(Debug)]
-struct Handed {
+struct Submitted {
     outcomes: Vec<oneshot::Receiver<PublishOutcome>>,
     stored: Option<Stored>,
     append_time: Option<i64>,
@@ -52,10 +52,11 @@ struct Handed {
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
     let timeout = Duration::from_millis(request.timeout_ms.clamp(TIMEOUT_MS.0, TIMEOUT_MS.1).unsigned_abs().into());
     let wants_response = request.acks != 0;
-    let (mut topics, mut effort) = (Vec::with_capacity(request.topic_data.len()), Effort::new(timeout, wants_response));
+    let (mut topics, mut cost) =
+        (Vec::with_capacity(request.topic_data.len()), ProduceCost::new(timeout, wants_response));
     let (mut partition_count, mut refused_count) = (0, 0);
-    let terms = &Terms::of(client, &request, header.version);
-    let mut joined = terms.joined_targets(client, &request, &mut effort).await.into_iter();
+    let options = &ProduceOptions::of(client, &request, header.version);
+    let mut joined = options.joined_targets(client, &request, &mut cost).await.into_iter();
     for topic in request.topic_data {
         consume_budget().await;
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -66,11 +67,11 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             let handing = async {
                 let target = match joined.next() {
                     Some(target) => target?,
-                    None => terms.target(client, topic_partition, &mut effort).await?,
+                    None => options.target(client, topic_partition, &mut cost).await?,
                 };
-                hand_over(client, topic_partition, target, records.clone(), terms, &mut effort).await
+                hand_over(client, topic_partition, target, records.clone(), options, &mut cost).await
             };
-            let handed = handing.await.map_err(|failure| terms.refusal(failure));
+            let handed = handing.await.map_err(|failure| options.refusal(failure));
             if handed.is_err() {
                 note_refused(client, topic_partition, records);
             }
@@ -78,14 +79,13 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
             let shortened =
                 |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
             partitions.push((partition.index, handed.map_err(shortened)));
-            effort.maybe_yield().await;
+            cost.maybe_yield().await;
         }
         partition_count += partitions.len();
         topics.push((topic.name, topic.topic_id, partitions));
     }
     let delays = [client.produced.settle(), client.requests.spend(1)];
-    let (throttle_time_ms, end) =
-        (client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected)), effort.end);
+    let (throttle_time_ms, end) = (client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected)), cost.end);
     let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (name, topic_id, partitions) in topics {
@@ -104,7 +104,7 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
         }
         Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
-    Reply::Later(Box::pin(response), partition_count * size_of::<Result<Handed, Failure>>())
+    Reply::Later(Box::pin(response), partition_count * size_of::<Result<Submitted, Failure>>())
 }
 
 async fn hand_over(
@@ -112,22 +112,22 @@ async fn hand_over(
     topic_partition: TopicPartition<'_>,
     Target { topic, publisher }: Target,
     records: Bytes,
-    terms: &Terms,
-    effort: &mut Effort,
-) -> Result<Handed, Failure> {
-    let intake = Intake { publisher: &publisher, now: kafka_time(client.broker().kafka().now()), terms };
-    let Checked { batches, bytes } = until(effort.end, pin!(intake.check(client, records, effort))).await?;
-    effort.wait_for_quota(client, topic.as_str(), bytes).await?;
-    let mut handed = Handed {
+    options: &ProduceOptions,
+    cost: &mut ProduceCost,
+) -> Result<Submitted, Failure> {
+    let checker = BatchChecker { publisher: &publisher, now: kafka_time(client.broker().kafka().now()), options };
+    let Checked { batches, bytes } = until(cost.end, pin!(checker.check(client, records, cost))).await?;
+    cost.wait_for_quota(client, topic.as_str(), bytes).await?;
+    let mut handed = Submitted {
         outcomes: Vec::new(),
         stored: None,
-        append_time: publisher.policy().kafka_rules(Codec::None, intake.now).append_time,
+        append_time: publisher.policy().kafka_rules(Codec::None, checker.now).append_time,
         log_start: publisher.log_start(),
     };
     for batch in batches {
-        let stamp = stamp_of(client, topic_partition, batch.get().encoded(), terms, &mut handed)?;
+        let stamp = stamp_of(client, topic_partition, batch.get().encoded(), options, &mut handed)?;
         let publishing = pin!(async { Ok(publisher.publish(batch, stamp).await?) });
-        handed.outcomes.push(until(effort.end, publishing).await?.outcome);
+        handed.outcomes.push(until(cost.end, publishing).await?.outcome);
     }
     Ok(handed)
 }
@@ -136,13 +136,13 @@ fn stamp_of(
     client: &mut Client,
     topic_partition: TopicPartition<'_>,
     batch: &EncodedBatch,
-    terms: &Terms,
-    handed: &mut Handed,
+    options: &ProduceOptions,
+    handed: &mut Submitted,
 ) -> Result<Option<Stamp>, Failure> {
     let Some(producer) = batch.producer() else { return Ok(None) };
     let first = producer.to_stamp(None, false).map_err(|error| Failure::new(ErrorCode::INVALID_RECORD, error))?;
     // Its sequences begin at 0 in each transaction, and no partition forgets a producer during one.
-    if batch.role() == BatchRole::Transactional && terms.is_second_generation() {
+    if batch.role() == BatchRole::Transactional && options.is_second_generation() {
         return Ok(Some(first));
     }
     let (stamp, stored) = client.sequences.stamp(topic_partition, first, batch.offset_count());
@@ -162,29 +162,29 @@ fn note_refused(client: &mut Client, topic_partition: TopicPartition<'_>, mut re
 
 /// What decides about the batches for one partition.
 #[derive(Debug)]
-struct Intake<'a> {
+struct BatchChecker<'a> {
     publisher: &'a BatchPublisher,
     /// In milliseconds since 1970.
     now: i64,
-    terms: &'a Terms,
+    options: &'a ProduceOptions,
 }
 
-impl Intake<'_> {
+impl BatchChecker<'_> {
     /// A producer sends exactly one batch for a partition, and the bridge sends several.
-    async fn check(&self, client: &mut Client, mut records: Bytes, effort: &mut Effort) -> Result<Checked, Failure> {
+    async fn check(&self, client: &mut Client, mut records: Bytes, cost: &mut ProduceCost) -> Result<Checked, Failure> {
         let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
         loop {
             let batch = KafkaBatch::take_from(&mut records)?;
             // The batches of a partition pass together. The bridge would otherwise send the same ones for ever.
             if checked.batches.is_empty() {
-                effort.allow(client, &batch)?;
+                cost.allow(client, &batch)?;
             }
-            if batch.head().is_transactional && !self.terms.may_transact() {
+            if batch.head().is_transactional && !self.options.may_transact() {
                 return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.into());
             }
             let writer = if batch.leader_epoch == COPY_EPOCH { Writer::Mirror } else { Writer::Client };
             let codec = batch.head().codec;
-            if codec == Codec::Zstd && self.terms.version < ZSTD_VERSION {
+            if codec == Codec::Zstd && self.options.version < ZSTD_VERSION {
                 return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE.into());
             }
             if writer == Writer::Client && !records.is_empty() {
@@ -193,25 +193,25 @@ impl Intake<'_> {
             }
             let accepted = self.publisher.check_kafka(&batch, writer, self.now).await.inspect_err(|refusal| {
                 if !matches!(refusal, KafkaRefusal::Writer(_) | KafkaRefusal::BatchTooLarge { .. }) {
-                    effort.note_refused(
+                    cost.note_refused(
                         client,
                         &batch,
                         self.publisher.policy().kafka_rules(codec, self.now).plain_bytes_max(),
                     );
                 }
             })?;
-            checked.bytes += effort.note_accepted(&batch, accepted.get().encoded().payload_bytes());
+            checked.bytes += cost.note_accepted(&batch, accepted.get().encoded().payload_bytes());
             checked.batches.push(accepted);
             if records.is_empty() {
                 return Ok(checked);
             }
-            effort.maybe_yield().await;
+            cost.maybe_yield().await;
         }
     }
 }
 
-async fn acknowledged(handed: Result<Handed, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {
-    let Handed { outcomes, stored, append_time, log_start } = handed?;
+async fn acknowledged(handed: Result<Submitted, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {
+    let Submitted { outcomes, stored, append_time, log_start } = handed?;
     let mut first = None;
     for outcome in outcomes {
         let outcome = timeout_at(end, outcome).await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;

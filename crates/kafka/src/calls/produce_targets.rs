@@ -9,7 +9,7 @@ use liftbridge_kafka_codec::messages::produce::Request;
 use liftbridge_transactions::{Grants, Producer};
 use liftbridge_types::{AckPolicy, StreamName};
 
-use super::produce_effort::{Effort, until};
+use super::produce_cost::{ProduceCost, until};
 use super::sequences::TopicPartition;
 use super::transactions::{admit_name, producer_of};
 use crate::failure::Failure;
@@ -25,7 +25,7 @@ const JOINS_MAX: usize = 1024;
 
 /// What holds for all partitions of a request.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct ProduceOptions {
     pub(super) version: i16,
     acks: i16,
     /// `None` unless it has a transactional id that no ACL denies to the client.
@@ -39,7 +39,7 @@ pub(super) struct Target {
     pub(super) publisher: BatchPublisher,
 }
 
-impl Terms {
+impl ProduceOptions {
     pub(super) fn of(client: &Client, request: &Request, version: i16) -> Self {
         let grants = request.transactional_id.as_ref().and_then(|name| admit_name(client, name).ok());
         Self { version, acks: request.acks, grants }
@@ -65,7 +65,7 @@ impl Terms {
         &self,
         client: &mut Client,
         topic_partition: TopicPartition<'_>,
-        effort: &mut Effort,
+        cost: &mut ProduceCost,
     ) -> Result<Target, Failure> {
         if !(-1..=1).contains(&self.acks) {
             return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
@@ -82,10 +82,10 @@ impl Terms {
         if client.broker().is_servers_stream(topic.as_str()) {
             return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, "the topic belongs to the servers"));
         }
-        effort.begin(client, topic.as_str()).await?;
+        cost.begin(client, topic.as_str()).await?;
         let opening = async { Ok(client.broker().publishing().append_batches(admitted).await?) };
         let publisher =
-            until(effort.end, opening).await?.without_others().with_grants(self.grants.clone().unwrap_or_default());
+            until(cost.end, opening).await?.without_others().with_grants(self.grants.clone().unwrap_or_default());
         let publisher = if self.is_second_generation() { publisher } else { publisher.only_in_added_partitions() };
         Ok(Target { topic, publisher })
     }
@@ -96,7 +96,7 @@ impl Terms {
         &self,
         client: &mut Client,
         request: &Request,
-        effort: &mut Effort,
+        cost: &mut ProduceCost,
     ) -> Vec<Result<Target, Failure>> {
         let mut targets = Vec::new();
         let Some(producer) = self.may_transact().then(|| producer_of_several(request)).flatten() else {
@@ -106,10 +106,10 @@ impl Terms {
             for partition in topic.partition_data.iter().take(JOINS_MAX - targets.len()) {
                 let topic_partition =
                     TopicPartition { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
-                targets.push(self.target(client, topic_partition, effort).await);
+                targets.push(self.target(client, topic_partition, cost).await);
             }
         }
-        let end = effort.end;
+        let end = cost.end;
         join_all(targets.into_iter().map(|target| until(end, joined(target, producer)))).await
     }
 }

@@ -43,7 +43,7 @@ pub(super) async fn assign(
 }
 
 async fn move_replicas(client: &Client, broker: &Broker, change: ReplicaChange) -> Result<(), Failure> {
-    let request = MoveReplicas { change, is_trial: false };
+    let request = MoveReplicas { change, is_dry_run: false };
     Failure::of_change(client.caller.change(request, |it| broker.admin().move_replicas(it)).await).map(drop)
 }
 

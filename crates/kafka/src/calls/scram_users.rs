@@ -49,7 +49,7 @@ fn credentials_of(user: &User) -> Vec<CredentialInfo> {
 }
 
 /// What a request wants for one user.
-struct Wish {
+struct CredentialChange {
     hash: ScramHash,
     /// `None` deletes the password.
     verifier: Option<Verifier>,
@@ -60,16 +60,18 @@ pub(super) async fn alter(
     request: alter_user_scram_credentials::Request,
     _version: i16,
 ) -> alter_user_scram_credentials::Response {
-    let deletion = |Deletion { name, mechanism }| (name, hash_of(mechanism).map(|hash| Wish { hash, verifier: None }));
-    let upsertion = |it: Upsertion| (it.name.clone(), wish_of(&it));
-    let mut wishes = BTreeMap::new();
-    for (name, wish) in request.deletions.into_iter().map(deletion).chain(request.upsertions.into_iter().map(upsertion))
+    let deletion =
+        |Deletion { name, mechanism }| (name, hash_of(mechanism).map(|hash| CredentialChange { hash, verifier: None }));
+    let upsertion = |it: Upsertion| (it.name.clone(), change_of(&it));
+    let mut by_user = BTreeMap::new();
+    for (name, requested) in
+        request.deletions.into_iter().map(deletion).chain(request.upsertions.into_iter().map(upsertion))
     {
         let twice = || Failure::new(ErrorCode::DUPLICATE_RESOURCE, "a request can change one password of a user");
-        wishes.entry(name).and_modify(|earlier| *earlier = Err(twice())).or_insert(wish);
+        by_user.entry(name).and_modify(|earlier| *earlier = Err(twice())).or_insert(requested);
     }
-    let (mut results, is_too_long) = (Vec::new(), wishes.len() > USERS_MAX);
-    for (user, wish) in wishes {
+    let (mut results, is_too_long) = (Vec::new(), by_user.len() > USERS_MAX);
+    for (user, requested) in by_user {
         consume_budget().await;
         let altering = async {
             client.ask_for(Need::on_cluster(Action::ManageUsers))?;
@@ -79,7 +81,8 @@ pub(super) async fn alter(
                     format!("a request may change {USERS_MAX} users"),
                 ));
             }
-            let (name, Wish { hash, verifier }) = (Identity::check_user_name(&user).map_err(unacceptable)?, wish?);
+            let (name, CredentialChange { hash, verifier }) =
+                (Identity::check_user_name(&user).map_err(unacceptable)?, requested?);
             Ok(client.caller.put_verifier(client.broker(), name, hash, verifier).await?)
         };
         let (error_code, error_message) = Failure::fields(&altering.await);
@@ -88,13 +91,15 @@ pub(super) async fn alter(
     alter_user_scram_credentials::Response { throttle_time_ms: 0, results }
 }
 
-fn wish_of(Upsertion { mechanism, iterations, salt, salted_password, .. }: &Upsertion) -> Result<Wish, Failure> {
+fn change_of(
+    Upsertion { mechanism, iterations, salt, salted_password, .. }: &Upsertion,
+) -> Result<CredentialChange, Failure> {
     let hash = hash_of(*mechanism)?;
     let verifier = Verifier::of_salted(hash, salted_password, salt, iterations.cast_unsigned()).ok_or_else(|| {
         let (least, most) = ITERATIONS.into_inner();
         unacceptable(format!("a password needs {least} to {most} iterations, and a salt of 1 to 64 bytes"))
     })?;
-    Ok(Wish { hash, verifier: Some(verifier) })
+    Ok(CredentialChange { hash, verifier: Some(verifier) })
 }
 
 fn hash_of(mechanism: i8) -> Result<ScramHash, Failure> {

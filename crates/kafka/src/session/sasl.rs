@@ -77,9 +77,9 @@ impl Session {
     async fn take_message(&mut self, message: &[u8]) -> Result<Bytes, Refusal> {
         let (login, last): (Login, Vec<u8>) = match std::mem::take(&mut self.sasl.step) {
             Step::None => return Err(Refusal::Malformed("no mechanism was chosen")),
-            Step::Chosen(BEARER) => (self.visitor.log_in_by_bearer(message).await?, Vec::new()),
+            Step::Chosen(BEARER) => (self.gate_session.log_in_by_bearer(message).await?, Vec::new()),
             Step::Challenged(round) => round.finish(message).await?,
-            Step::Chosen(mechanism) => match self.visitor.begin_sasl(mechanism, message).await? {
+            Step::Chosen(mechanism) => match self.gate_session.begin_sasl(mechanism, message).await? {
                 SaslStep::Done(login) => (login, Vec::new()),
                 SaslStep::Challenge(round, challenge) => {
                     self.sasl.step = Step::Challenged(round);
@@ -87,7 +87,7 @@ impl Session {
                 }
             },
         };
-        let mut client = self.client_of(self.visitor.counted_caller_for(login, Some(&self.client_id))?);
+        let mut client = self.client_of(self.gate_session.counted_caller_for(login, Some(&self.client_id))?);
         if let Some(before) = self.client.take() {
             (client.sequences, client.number) = (before.sequences, before.number);
         }

@@ -39,7 +39,7 @@ impl Fixture {
         let config = ListenerConfig {
             name: "test",
             flavor: HttpFlavor::Http2,
-            entrance: Entrance::by_address(
+            limiter: ConnectionLimiter::by_address(
                 liftbridge_pool::Purpose { label: "test", refusal: "full" },
                 connections_max,
             ),

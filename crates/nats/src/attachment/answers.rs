@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::mailboxes::Letter;
+use super::mailboxes::ControlMessage;
 
 /// Answers that tasks wait for, each on its own subject.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Answers {
     }
 
     /// Passes each answer to the task that waits for it, until the queue of letters is closed.
-    pub(super) async fn pass_on(&self, mut letters: mpsc::Receiver<Letter>) {
+    pub(super) async fn pass_on(&self, mut letters: mpsc::Receiver<ControlMessage>) {
         while let Some(letter) = letters.recv().await {
             if let Some(sender) = self.awaited.lock().remove(&letter.subject) {
                 // The waiting task may have given up just now.
@@ -64,7 +64,7 @@ mod tests {
         assert!(!answers.awaited.lock().contains_key(&given_up) && first.starts_with("inbox."));
         let (sender, letters) = mpsc::channel(4);
         for subject in ["inbox.other".to_owned(), second.clone(), second] {
-            let letter = Letter { subject, reply: None, headers: Vec::new(), payload: Bytes::new() };
+            let letter = ControlMessage { subject, reply: None, headers: Vec::new(), payload: Bytes::new() };
             sender.send(letter).await.unwrap();
         }
         drop(sender);

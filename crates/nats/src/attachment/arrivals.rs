@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
-use liftbridge_broker::{Broker, Listener, ListenerPublisher, Waiting};
+use liftbridge_broker::{Broker, DirectPublisher, SubjectSubscriber, Waiting};
 use liftbridge_types::StreamId;
 use metrics::Counter;
 use tokio::time::Instant;
@@ -20,8 +20,8 @@ use crate::arrival::{self, Arrival};
 use crate::atomic_batches::AtomicBatches;
 use crate::dropped::{Dropped, dropped};
 use crate::headers;
-use crate::intake::Published;
 use crate::log_throttle::LogThrottle;
+use crate::message_sink::Published;
 use crate::network::Network;
 use crate::own_messages::{self, OwnMessages};
 
@@ -32,7 +32,7 @@ const KEPT_OVERHEAD_BYTES: usize = 256;
 
 /// Messages on their way into their partitions, in the order in which they came.
 pub(super) struct Arrivals {
-    publisher: ListenerPublisher,
+    publisher: DirectPublisher,
     acks: Acks,
     broker: Broker,
     batches: AtomicBatches,
@@ -50,7 +50,7 @@ pub(super) struct Arrivals {
 
 /// A waiting message. It has its own copy of the bytes, so that it does not keep the whole read buffer in memory.
 struct Kept {
-    listener: Arc<Listener>,
+    subscriber: Arc<SubjectSubscriber>,
     subject: Box<str>,
     reply: Option<Box<str>>,
     headers: Option<Bytes>,
@@ -64,7 +64,7 @@ impl Arrivals {
         // A server without NATS has this queue too, for the messages that other servers pass on.
         describe();
         Self {
-            publisher: ListenerPublisher::new(broker.clone()),
+            publisher: DirectPublisher::new(broker.clone()),
             broker,
             batches: AtomicBatches::default(),
             acks: Acks::for_leaders(network),
@@ -81,15 +81,15 @@ impl Arrivals {
 
     /// Takes a message, unless this cluster has published it. If there is no room, the message waits here, because
     /// a NATS server closes a connection that is not read.
-    pub(super) fn take(&mut self, listener: &Arc<Listener>, published: Published<'_>) {
+    pub(super) fn take(&mut self, subscriber: &Arc<SubjectSubscriber>, published: Published<'_>) {
         self.taken.increment(1);
         let headers = published.headers.as_deref().unwrap_or_default();
-        if self.own.is_own(listener.id(), published.subject, headers) {
+        if self.own.is_own(subscriber.id(), published.subject, headers) {
             return;
         }
         match self.waiting {
-            None => self.waiting = self.store(listener, published),
-            Some(_) => self.keep(listener, &published),
+            None => self.waiting = self.store(subscriber, published),
+            Some(_) => self.keep(subscriber, &published),
         }
     }
 
@@ -126,9 +126,9 @@ impl Arrivals {
             && let Some(kept) = self.backlog.pop_front()
         {
             self.backlog_bytes = self.backlog_bytes.saturating_sub(kept.cost_bytes);
-            let Kept { listener, subject, reply, headers, payload, .. } = kept;
+            let Kept { subscriber, subject, reply, headers, payload, .. } = kept;
             let published = Published { subject: &subject, reply: reply.as_deref(), headers, payload };
-            self.waiting = self.store(&listener, published);
+            self.waiting = self.store(&subscriber, published);
         }
         self.hand_over();
     }
@@ -140,16 +140,16 @@ impl Arrivals {
         }
     }
 
-    fn keep(&mut self, listener: &Arc<Listener>, published: &Published<'_>) {
+    fn keep(&mut self, subscriber: &Arc<SubjectSubscriber>, published: &Published<'_>) {
         let Published { subject, reply, headers, payload } = published;
         let bytes = subject.len() + reply.map_or(0, str::len) + headers.as_ref().map_or(0, Bytes::len) + payload.len();
         let cost_bytes = bytes.saturating_add(KEPT_OVERHEAD_BYTES);
         if self.backlog_bytes.saturating_add(cost_bytes) > BACKLOG_BYTES_MAX {
-            return self.drop_one_for(listener);
+            return self.drop_one_for(subscriber);
         }
         self.backlog_bytes += cost_bytes;
         self.backlog.push_back(Kept {
-            listener: Arc::clone(listener),
+            subscriber: Arc::clone(subscriber),
             subject: (*subject).into(),
             reply: reply.map(Box::from),
             headers: headers.as_deref().map(Bytes::copy_from_slice),
@@ -158,10 +158,10 @@ impl Arrivals {
         });
     }
 
-    fn drop_one_for(&self, listener: &Listener) {
+    fn drop_one_for(&self, subscriber: &SubjectSubscriber) {
         self.overloaded.increment(1);
         if let Some(count) = self.told.count(Instant::now()) {
-            let (stream, partition) = (&listener.route().stream, listener.route().partition);
+            let (stream, partition) = (&subscriber.route().stream, subscriber.route().partition);
             warn!(
                 %stream, %partition, count,
                 "messages from NATS are dropped, as they come faster than they are stored: have publishers wait for \
@@ -170,20 +170,20 @@ impl Arrivals {
         }
     }
 
-    fn store(&mut self, listener: &Listener, published: Published<'_>) -> Option<Waiting> {
+    fn store(&mut self, subscriber: &SubjectSubscriber, published: Published<'_>) -> Option<Waiting> {
         let Published { subject, reply, headers, payload } = published;
         let mut headers = headers.as_ref().map(headers::parse).unwrap_or_default();
         own_messages::remove_mark(&mut headers);
         match arrival::read(subject, reply, headers, payload) {
             Ok(mut arrival) => {
                 if AtomicBatches::is_part(&arrival.message.message, &self.broker) {
-                    let owner = (listener.id().0.get(), listener.route().partition.get());
+                    let owner = (subscriber.id().0.get(), subscriber.route().partition.get());
                     arrival = self.batches.take(owner, None, arrival, &self.acks)?;
                 }
                 let Arrival { message, recipient } = arrival;
-                let reply = || self.acks.reply(recipient.as_ref(), listener.route());
+                let reply = || self.acks.reply(recipient.as_ref(), subscriber.route());
                 // The NATS servers have already checked that the sender may publish on this subject.
-                self.publisher.publish(listener, Authorized::internal(message), reply)
+                self.publisher.publish(subscriber, Authorized::internal(message), reply)
             }
             Err((error, recipient)) => {
                 self.acks.refuse(&recipient, &error);
@@ -209,20 +209,20 @@ mod tests {
     #[tokio::test]
     async fn messages_that_come_faster_than_they_are_stored_are_logged_in_one_line() {
         let broker = broker_with_orders(1).await;
-        let listeners = broker.publishing().listeners();
-        let stream = listeners.stream("orders").unwrap();
-        let listener = Arc::new(listeners.of(stream).pop().unwrap());
+        let subscribers = broker.publishing().subject_subscribers();
+        let stream = subscribers.stream("orders").unwrap();
+        let subscriber = Arc::new(subscribers.of(stream).pop().unwrap());
         let mut arrivals = Arrivals::new(broker, Arc::new(Sent::default()), "c".into());
         let mut take = |payload: Bytes| {
-            arrivals.take(&listener, Published { subject: "orders.eu", reply: None, headers: None, payload });
+            arrivals.take(&subscriber, Published { subject: "orders.eu", reply: None, headers: None, payload });
             arrivals.waiting.is_some()
         };
         // The test no longer waits for room, so the queue fills up.
         while !take(vec![0; 256 * 1024].into()) {}
 
         let mut log = tempfile::tempfile().unwrap();
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.try_clone().unwrap()));
-        tracing::subscriber::with_default(subscriber.finish(), || {
+        let logger = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.try_clone().unwrap()));
+        tracing::subscriber::with_default(logger.finish(), || {
             let payload = Bytes::from(vec![0; BACKLOG_BYTES_MAX / 8]);
             for _ in 0..20 {
                 take(payload.clone());

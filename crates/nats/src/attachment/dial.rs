@@ -85,9 +85,9 @@ pub(super) async fn dial(server: &ServerAddr, login: &Login, tls: &NatsTls) -> R
         stream = encrypted(stream, server, tls).await?;
     }
     let greeting = match next_line(&mut stream, &mut input, &shown).await? {
-        Said::Info(greeting) => greeting,
-        Said::Refusal(reason) => return Err(DialError::Refused { reason }),
-        Said::Pong => return Err(Malformed.into()),
+        HandshakeLine::Info(greeting) => greeting,
+        HandshakeLine::Refusal(reason) => return Err(DialError::Refused { reason }),
+        HandshakeLine::Pong => return Err(Malformed.into()),
     };
     let is_encrypted = tls.is_required || server.tls_required() || greeting.tls_required;
     if is_encrypted && !tls.is_first {
@@ -101,15 +101,15 @@ pub(super) async fn dial(server: &ServerAddr, login: &Login, tls: &NatsTls) -> R
     let Greeting { connect_urls: mut others, liftbridge_cluster: cluster_id, .. } = greeting;
     loop {
         match next_line(&mut stream, &mut input, &shown).await? {
-            Said::Pong => return Ok(Connection { stream, input, others, cluster_id }),
-            Said::Info(greeting) => others = greeting.connect_urls,
-            Said::Refusal(reason) => return Err(DialError::Refused { reason }),
+            HandshakeLine::Pong => return Ok(Connection { stream, input, others, cluster_id }),
+            HandshakeLine::Info(greeting) => others = greeting.connect_urls,
+            HandshakeLine::Refusal(reason) => return Err(DialError::Refused { reason }),
         }
     }
 }
 
 /// A line from a server before there are subscriptions.
-enum Said {
+enum HandshakeLine {
     Info(Greeting),
     Pong,
     Refusal(String),
@@ -120,14 +120,14 @@ async fn next_line(
     stream: &mut Box<dyn Stream>,
     input: &mut Input,
     shown: &impl Fn() -> String,
-) -> Result<Said, DialError> {
+) -> Result<HandshakeLine, DialError> {
     loop {
         let mut read: Bytes = input.take();
         while let Some((line, length)) = first_line(&read)? {
             let said = match ServerLine::read(&line)? {
-                ServerLine::Info(json) => Some(Said::Info(Greeting::read(json)?)),
-                ServerLine::Pong => Some(Said::Pong),
-                ServerLine::Refusal(reason) => Some(Said::Refusal(reason.to_owned())),
+                ServerLine::Info(json) => Some(HandshakeLine::Info(Greeting::read(json)?)),
+                ServerLine::Pong => Some(HandshakeLine::Pong),
+                ServerLine::Refusal(reason) => Some(HandshakeLine::Refusal(reason.to_owned())),
                 ServerLine::Ping | ServerLine::Other => None,
                 ServerLine::Message(_) => return Err(Malformed.into()),
             };

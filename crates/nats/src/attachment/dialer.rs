@@ -10,12 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::AttachError;
+use super::command_buffer::Lost;
 use super::config::AttachmentConfig;
 use super::connect::{addresses, credentials, delay};
 use super::dial::{Connection, DialError, dial};
 use super::login::Login;
 use super::servers::NatsServers;
-use super::talk::Lost;
 use super::tls::NatsTls;
 use crate::input::Input;
 use crate::tunnels::Tunnels;

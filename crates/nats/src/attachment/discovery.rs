@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::config::AttachmentConfig;
 use super::connect::connect;
-use super::mailboxes::Letter;
+use super::mailboxes::ControlMessage;
 use super::outbox::Outbox;
 use super::reached::Reached;
 use crate::attached_servers::tell_of_other_cluster;
@@ -72,7 +72,7 @@ impl Discovery for NatsDiscovery {
 /// knowing of each other: each creates a cluster of its own. The question goes out only after this server's
 /// subscriptions are confirmed. So of two servers that start at once, at least one hears the other.
 pub(super) async fn answer(
-    mut questions: mpsc::Receiver<Letter>,
+    mut questions: mpsc::Receiver<ControlMessage>,
     reached: Reached,
     client: Client,
     outbox: Arc<Outbox>,

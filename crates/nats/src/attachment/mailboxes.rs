@@ -7,9 +7,9 @@ use bytes::Bytes;
 use liftbridge_types::Header;
 use tokio::sync::mpsc;
 
-use super::talk::{Answered, Talk};
+use super::command_buffer::{Answered, CommandBuffer};
 use crate::headers;
-use crate::intake::Published;
+use crate::message_sink::Published;
 
 /// The most letters that wait in one mailbox. Further ones are dropped.
 const LETTERS_MAX: usize = 1024;
@@ -20,7 +20,7 @@ const FIRST_NUMBER: u64 = 1 << 62;
 
 /// A message for this server itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Letter {
+pub(super) struct ControlMessage {
     pub(super) subject: String,
     pub(super) reply: Option<String>,
     pub(super) headers: Vec<Header>,
@@ -34,21 +34,21 @@ pub(super) struct Mailboxes(Vec<Mailbox>);
 #[derive(Debug)]
 struct Mailbox {
     subject: String,
-    letters: mpsc::Sender<Letter>,
+    letters: mpsc::Sender<ControlMessage>,
 }
 
 impl Mailboxes {
     /// Opens a mailbox for this subject. Returns the receiver of its letters.
-    pub(super) fn open(&mut self, subject: String) -> mpsc::Receiver<Letter> {
+    pub(super) fn open(&mut self, subject: String) -> mpsc::Receiver<ControlMessage> {
         let (letters, received) = mpsc::channel(LETTERS_MAX);
         self.0.push(Mailbox { subject, letters });
         received
     }
 
     /// Makes all subscriptions at a server.
-    pub(super) fn tell_all(&self, talk: &mut Talk) {
+    pub(super) fn tell_all(&self, commands: &mut CommandBuffer) {
         for (mailbox, number) in self.0.iter().zip(FIRST_NUMBER..) {
-            talk.subscribe(&format!("SUB {} {number}\r\n", mailbox.subject), number);
+            commands.subscribe(&format!("SUB {} {number}\r\n", mailbox.subject), number);
         }
     }
 
@@ -72,7 +72,12 @@ impl Mailboxes {
         let headers = headers.as_deref().map(Bytes::copy_from_slice).as_ref().map(headers::parse).unwrap_or_default();
         let (subject, reply) = ((*subject).to_owned(), reply.map(str::to_owned));
         // If the mailbox is full, the letter is dropped. NATS gives no guarantee of delivery anyway.
-        let _ = mailbox.letters.try_send(Letter { subject, reply, headers, payload: Bytes::copy_from_slice(payload) });
+        let _ = mailbox.letters.try_send(ControlMessage {
+            subject,
+            reply,
+            headers,
+            payload: Bytes::copy_from_slice(payload),
+        });
     }
 
     fn numbered(&self, number: u64) -> Option<&Mailbox> {
@@ -97,7 +102,10 @@ mod tests {
         mailboxes.take(FIRST_NUMBER + 2, &published("c", b"", Vec::new()));
         mailboxes.take(1, &published("d", b"", Vec::new()));
         let (subject, reply) = ("b".to_owned(), Some("r".to_owned()));
-        assert_eq!(received[1].try_recv(), Ok(Letter { subject, reply, headers: Vec::new(), payload: "hi".into() }));
+        assert_eq!(
+            received[1].try_recv(),
+            Ok(ControlMessage { subject, reply, headers: Vec::new(), payload: "hi".into() })
+        );
         assert!(received.iter_mut().all(|letters| letters.try_recv().is_err()));
     }
 }

@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio::time::interval;
 
 use super::answers::Answers;
-use super::link::Link;
-use super::mailboxes::Letter;
+use super::connection_state::ConnectionState;
+use super::mailboxes::ControlMessage;
 use super::outbox::Outbox;
 use super::reached::Reached;
 use crate::network::Network;
@@ -37,7 +37,7 @@ pub(super) struct Outside {
     questions: Questions,
     id: BrokerId,
     client: Client,
-    link: Arc<Link>,
+    connection_state: Arc<ConnectionState>,
     outbox: Arc<Outbox>,
     reached: Reached,
     answers: Answers,
@@ -48,14 +48,14 @@ impl Outside {
         namespace: &str,
         broker: &Broker,
         client: &Client,
-        link: &Arc<Link>,
+        connection_state: &Arc<ConnectionState>,
         outbox: &Arc<Outbox>,
         reached: &Reached,
     ) -> Self {
-        let (questions, id, client, link) =
-            (Questions::new(namespace), broker.id().clone(), client.clone(), Arc::clone(link));
+        let (questions, id, client, connection_state) =
+            (Questions::new(namespace), broker.id().clone(), client.clone(), Arc::clone(connection_state));
         let answers = Answers::new(client.new_inbox());
-        Self { questions, id, client, link, outbox: Arc::clone(outbox), reached: reached.clone(), answers }
+        Self { questions, id, client, connection_state, outbox: Arc::clone(outbox), reached: reached.clone(), answers }
     }
 
     fn is_connected(&self) -> bool {
@@ -112,7 +112,7 @@ impl Network for Outside {
     }
 
     fn trouble(&self) -> Option<String> {
-        self.link.trouble()
+        self.connection_state.trouble()
     }
 
     fn reaches<'a>(
@@ -141,7 +141,7 @@ impl Network for Outside {
 pub(super) async fn answer_questions(
     reached: Reached,
     network: Arc<dyn Network>,
-    mut questions: mpsc::Receiver<Letter>,
+    mut questions: mpsc::Receiver<ControlMessage>,
 ) {
     let (reached, network) = (&reached, &network);
     poll_fn(move |context| questions.poll_recv(context))
@@ -156,7 +156,7 @@ pub(super) async fn answer_questions(
 }
 
 /// Passes on the answers of other servers.
-pub(super) async fn take_answers(outside: Arc<Outside>, answers: mpsc::Receiver<Letter>) {
+pub(super) async fn take_answers(outside: Arc<Outside>, answers: mpsc::Receiver<ControlMessage>) {
     outside.answers.pass_on(answers).await;
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use liftbridge_broker::Listeners;
+use liftbridge_broker::SubjectSubscribers;
 use liftbridge_types::StreamId;
 use tokio::sync::watch;
 
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 pub(super) struct Reached {
     streams: Arc<watch::Sender<Confirmed>>,
     connected_to: Arc<watch::Sender<ConnectedTo>>,
-    listeners: Listeners,
+    subscribers: SubjectSubscribers,
 }
 
 #[derive(Debug, Default)]
@@ -38,13 +38,13 @@ pub(super) enum ConnectedTo {
 
 impl Reached {
     /// No stream is confirmed yet.
-    pub(super) fn new(listeners: Listeners) -> Self {
-        Self { streams: Arc::default(), connected_to: Arc::default(), listeners }
+    pub(super) fn new(subscribers: SubjectSubscribers) -> Self {
+        Self { streams: Arc::default(), connected_to: Arc::default(), subscribers }
     }
 
     /// The partitions that are led here.
-    pub(super) fn listeners(&self) -> Listeners {
-        self.listeners.clone()
+    pub(super) fn subject_subscribers(&self) -> SubjectSubscribers {
+        self.subscribers.clone()
     }
 
     /// Notes which server the connection for messages goes to from now on.
@@ -82,7 +82,7 @@ impl Reached {
     /// server knows the stream.
     pub(super) async fn wait_for(&self, stream: &str) {
         let is_reached = |confirmed: &Confirmed| {
-            self.listeners.stream(stream).is_some_and(|stream| confirmed.streams.contains(&stream))
+            self.subscribers.stream(stream).is_some_and(|stream| confirmed.streams.contains(&stream))
         };
         // An error means that the attachment has ended.
         let _ = self.streams.subscribe().wait_for(is_reached).await;

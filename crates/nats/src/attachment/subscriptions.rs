@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use liftbridge_broker::Listener;
+use liftbridge_broker::SubjectSubscriber;
 use liftbridge_types::{PartitionId, StreamId};
 
-use super::talk::{Answered, Talk};
+use super::command_buffer::{Answered, CommandBuffer};
 use crate::words::LINE_BYTES_MAX;
 
 /// One subscription for each partition. The NATS server knows a subscription by its number, and numbers are never
 /// used again.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    listeners: HashMap<u64, Arc<Listener>>,
+    subscribers: HashMap<u64, Arc<SubjectSubscriber>>,
     numbers: HashMap<StreamId, HashMap<PartitionId, u64>>,
     latest: u64,
     /// Subscriptions that the server refuses, and the reasons.
@@ -28,8 +28,8 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     /// The receiver of messages with this number; `None` = the subscription has ended.
-    pub(super) fn listener(&self, number: u64) -> Option<&Arc<Listener>> {
-        self.listeners.get(&number)
+    pub(super) fn subscriber(&self, number: u64) -> Option<&Arc<SubjectSubscriber>> {
+        self.subscribers.get(&number)
     }
 
     /// The streams that have subscriptions.
@@ -38,29 +38,36 @@ impl Subscriptions {
     }
 
     /// Makes the subscriptions of a stream match the partitions that are `listening`: it adds missing ones and ends
-    /// the others. `talk` is `None` if the server needs no subscriptions; otherwise the server is told.
-    pub(super) fn renew(&mut self, stream: StreamId, listening: Vec<Listener>, mut talk: Option<&mut Talk>) {
+    /// the others. `commands` is `None` if the server needs no subscriptions; otherwise the server is told.
+    pub(super) fn renew(
+        &mut self,
+        stream: StreamId,
+        listening: Vec<SubjectSubscriber>,
+        mut commands: Option<&mut CommandBuffer>,
+    ) {
         let numbers = self.numbers.entry(stream).or_default();
         numbers.retain(|partition, number| {
-            let known = self.listeners.get(number).map(|known| known.leader_epoch());
-            let stays = |listener: &Listener| listener.id().1 == *partition && Some(listener.leader_epoch()) == known;
+            let known = self.subscribers.get(number).map(|known| known.leader_epoch());
+            let stays = |subscriber: &SubjectSubscriber| {
+                subscriber.id().1 == *partition && Some(subscriber.leader_epoch()) == known
+            };
             let stays = listening.iter().any(stays);
             if !stays {
-                self.listeners.remove(number);
+                self.subscribers.remove(number);
                 self.refused.remove(number);
-                if let Some(talk) = &mut talk {
-                    talk.unsubscribe(*number);
+                if let Some(commands) = &mut commands {
+                    commands.unsubscribe(*number);
                 }
             }
             stays
         });
         let mut begun = Vec::new();
-        for listener in listening {
-            let partition = listener.id().1;
+        for subscriber in listening {
+            let partition = subscriber.id().1;
             if numbers.contains_key(&partition) {
                 continue;
             }
-            let route = listener.route();
+            let route = subscriber.route();
             if !route.partition_subject.is_reachable() {
                 tracing::warn!(stream = %route.stream, %partition, subject = %route.partition_subject,
                     "nothing that is published over NATS reaches this partition: no subject has anything behind a `>`");
@@ -68,23 +75,23 @@ impl Subscriptions {
             }
             self.latest += 1;
             numbers.insert(partition, self.latest);
-            self.listeners.insert(self.latest, Arc::new(listener));
+            self.subscribers.insert(self.latest, Arc::new(subscriber));
             begun.push(self.latest);
         }
         if numbers.is_empty() {
             self.numbers.remove(&stream);
         }
-        if let Some(talk) = talk {
-            begun.into_iter().for_each(|number| self.tell(number, talk));
+        if let Some(commands) = commands {
+            begun.into_iter().for_each(|number| self.tell(number, commands));
         }
     }
 
     /// Makes all subscriptions at a server that knows none of them, or lacks some. A server ignores those that it
     /// already has.
-    pub(super) fn tell_all(&mut self, talk: &mut Talk) {
+    pub(super) fn tell_all(&mut self, commands: &mut CommandBuffer) {
         self.is_in_doubt = false;
-        for number in self.listeners.keys().copied().collect::<Vec<u64>>() {
-            self.tell(number, talk);
+        for number in self.subscribers.keys().copied().collect::<Vec<u64>>() {
+            self.tell(number, commands);
         }
     }
 
@@ -95,12 +102,12 @@ impl Subscriptions {
     }
 
     /// Makes the refused subscriptions again, or all of them if the server may have ended some.
-    pub(super) fn try_again(&mut self, talk: &mut Talk) {
+    pub(super) fn try_again(&mut self, commands: &mut CommandBuffer) {
         if self.is_in_doubt {
-            return self.tell_all(talk);
+            return self.tell_all(commands);
         }
         for number in self.refused.keys().copied().collect::<Vec<u64>>() {
-            self.tell(number, talk);
+            self.tell(number, commands);
         }
     }
 
@@ -112,11 +119,11 @@ impl Subscriptions {
     /// Takes the server's answer to one subscription. Returns whether this changes which ones are refused.
     pub(super) fn on_answer(&mut self, answered: Answered) -> bool {
         let Answered { subscription: number, refusal } = answered;
-        let Some(listener) = self.listeners.get(&number) else { return false };
+        let Some(subscriber) = self.subscribers.get(&number) else { return false };
         if self.refused.get(&number) == refusal.as_ref() {
             return false;
         }
-        let route = listener.route();
+        let route = subscriber.route();
         let (stream, partition, subject) = (&route.stream, route.partition, &route.partition_subject);
         match refusal {
             Some(reason) => {
@@ -137,7 +144,7 @@ impl Subscriptions {
     /// The message for operators about refused subscriptions; `None` = none is refused.
     pub(super) fn trouble(&self) -> Option<String> {
         let (number, reason) = self.refused.first_key_value()?;
-        let route = self.listeners.get(number)?.route();
+        let route = self.subscribers.get(number)?.route();
         let others = match self.refused.len() - 1 {
             0 => String::new(),
             count => format!(", and so for {count} more"),
@@ -150,13 +157,17 @@ impl Subscriptions {
 
     /// Streams with partitions whose subscriptions are refused.
     pub(super) fn refused_streams(&self) -> BTreeSet<StreamId> {
-        self.refused.keys().filter_map(|number| self.listeners.get(number)).map(|listener| listener.id().0).collect()
+        self.refused
+            .keys()
+            .filter_map(|number| self.subscribers.get(number))
+            .map(|subscriber| subscriber.id().0)
+            .collect()
     }
 
-    fn tell(&mut self, number: u64, talk: &mut Talk) {
-        let Some(listener) = self.listeners.get(&number) else { return };
-        match line(listener.route().partition_subject.as_str(), listener.group(), number) {
-            Some(line) => talk.subscribe(&line, number),
+    fn tell(&mut self, number: u64, commands: &mut CommandBuffer) {
+        let Some(subscriber) = self.subscribers.get(&number) else { return };
+        match line(subscriber.route().partition_subject.as_str(), subscriber.group(), number) {
+            Some(line) => commands.subscribe(&line, number),
             // The rules of NATS for names are stricter than those of streams.
             None => {
                 let refusal = Some("no NATS server takes its subject or the name of its group".to_owned());

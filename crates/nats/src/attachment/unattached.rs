@@ -9,10 +9,10 @@ use liftbridge_broker::Broker;
 use tokio::task::JoinSet;
 
 use super::arrivals::Arrivals;
+use super::connection_state::ConnectionState;
 use super::dialer::{Dialer, TunnelDialer};
-use super::feeds::Feeds;
-use super::link::Link;
 use super::mailboxes::Mailboxes;
+use super::message_connection::MessageConnection;
 use super::outside::answer_questions;
 use super::reached::Reached;
 use crate::dropped::{Dropped, dropped};
@@ -31,16 +31,22 @@ impl UnattachedServer {
     /// Subscribes as soon as another server offers connections. Must be called within a tokio runtime.
     pub fn start(broker: &Broker, tunnels: &Arc<Tunnels>, namespace: &str) -> Self {
         let (cluster_id, reached) =
-            (Arc::<str>::from(broker.cluster_id()), Reached::new(broker.publishing().listeners()));
+            (Arc::<str>::from(broker.cluster_id()), Reached::new(broker.publishing().subject_subscribers()));
         let network = Arc::new(ThroughOthers(Arc::clone(tunnels)));
         let mut mailboxes = Mailboxes::default();
         let questions = mailboxes.open(Questions::new(namespace).reached(broker.id()));
         let arrivals = Arrivals::new(broker.clone(), network.clone(), Arc::clone(&cluster_id));
         let dialer = Dialer::Through(TunnelDialer::new(Arc::clone(tunnels)));
-        let feeds =
-            Feeds::new(dialer, cluster_id, Arc::new(Link::through_others()), reached.clone(), arrivals, mailboxes);
+        let message_connection = MessageConnection::new(
+            dialer,
+            cluster_id,
+            Arc::new(ConnectionState::through_others()),
+            reached.clone(),
+            arrivals,
+            mailboxes,
+        );
         let mut tasks = JoinSet::new();
-        tasks.spawn(feeds.run());
+        tasks.spawn(message_connection.run());
         tasks.spawn(answer_questions(reached, network, questions));
         Self { _tasks: tasks }
     }

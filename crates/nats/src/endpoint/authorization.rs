@@ -68,7 +68,7 @@ pub struct EndpointUser {
 /// What a client has shown to be admitted. It is kept while the client is connected, because the configured users
 /// and tokens may change.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shown {
+pub(crate) struct ClientCredentials {
     user: Option<Box<str>>,
     /// The password of `user`.
     password: Option<EndpointSecret>,
@@ -83,7 +83,7 @@ pub(crate) struct Admission {
     pub(crate) permissions: Arc<Permissions>,
 }
 
-impl Shown {
+impl ClientCredentials {
     /// A missing password counts as an empty one.
     pub(crate) fn new(user: Option<&str>, password: Option<&str>, token: Option<&str>) -> Self {
         let password = user.map(|_| EndpointSecret::new(password.unwrap_or_default()));
@@ -103,7 +103,7 @@ impl Authorization {
     }
 
     /// What a client that has shown this is admitted as, if the gate agrees. `None` = it is not admitted.
-    pub(crate) fn admit(&self, shown: &Shown) -> Option<Admission> {
+    pub(crate) fn admit(&self, shown: &ClientCredentials) -> Option<Admission> {
         let is_known = match self {
             Self::Open | Self::Cluster => true,
             Self::Token(token) => match (&shown.token, &shown.user) {
@@ -123,7 +123,7 @@ impl Authorization {
 
     /// The name for the audit log of a client that is not admitted. Only a known name is returned, because another
     /// one may be a token or a mistyped password.
-    pub(crate) fn known_name<'a>(&self, shown: &'a Shown) -> Option<&'a str> {
+    pub(crate) fn known_name<'a>(&self, shown: &'a ClientCredentials) -> Option<&'a str> {
         shown.user.as_deref().filter(|name| matches!(self, Self::Users(users) if users.contains_key(*name)))
     }
 }
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn only_clients_that_know_the_secret_are_let_in() {
-        let shown = Shown::new;
+        let shown = ClientCredentials::new;
         let admits = |authorization: &Authorization, shown| authorization.admit(&shown).is_some();
         let users = users([("ada", "right")]);
         let ada = users.admit(&shown(Some("ada"), Some("right"), None));

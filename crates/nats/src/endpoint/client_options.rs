@@ -4,7 +4,7 @@ use liftbridge_auth::check_name;
 use liftbridge_gate::Credentials;
 use serde::Deserialize;
 
-use crate::endpoint::authorization::Shown;
+use crate::endpoint::authorization::ClientCredentials;
 use crate::endpoint::refusal::Refusal;
 
 /// The newest version of the client protocol.
@@ -58,9 +58,9 @@ impl Connect {
     }
 
     /// The credentials that the client shows.
-    pub(crate) fn shown(&self) -> Shown {
+    pub(crate) fn shown(&self) -> ClientCredentials {
         let [user, token] = [&self.user, &self.auth_token].map(|text| text.as_deref().filter(|text| !text.is_empty()));
-        Shown::new(user, self.pass.as_deref(), token)
+        ClientCredentials::new(user, self.pass.as_deref(), token)
     }
 
     /// The same for the gate. Some clients can only send a token in the field for the user.

@@ -139,12 +139,12 @@ async fn read(
             false => input.put_back(rest),
         }
         if missing > 0 && Unfinished::is_needed_for(arrived + missing) {
-            let room = room.get_or_insert_with(|| Unfinished::new(&session.visitor));
+            let room = room.get_or_insert_with(|| Unfinished::new(&session.gate_session));
             let grown = tokio::select! {
                 biased;
                 // The next pass of the loop tells the client that the server stops.
                 () = terms.until_stopping() => continue,
-                grown = room.grow(&session.visitor, arrived, missing) => grown,
+                grown = room.grow(&session.gate_session, arrived, missing) => grown,
             };
             let Ok(expected) = grown else { return give_up(session) };
             input.expect(expected);

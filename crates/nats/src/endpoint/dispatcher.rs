@@ -11,7 +11,7 @@ use crate::endpoint::message::Message;
 use crate::endpoint::metrics::Traffic;
 use crate::endpoint::neighbours::{Neighbours, Relayed};
 use crate::endpoint::outbox::Pushed;
-use crate::endpoint::router::{Listener, QueueRoute, RememberedRoutes, Route, Router};
+use crate::endpoint::router::{QueueRoute, RememberedRoutes, Route, Router, Subscriber};
 use crate::endpoint::subscription::{Client, Subscription};
 
 /// What all dispatchers of an endpoint share.
@@ -211,7 +211,7 @@ impl Dispatch {
     /// Adds a client's subscription.
     pub(crate) fn subscribe(&self, subscription: Arc<Subscription>) {
         let (subject, queue) = (&subscription.subject.clone(), subscription.queue.clone());
-        self.router.add(subject, Listener::Local(subscription));
+        self.router.add(subject, Subscriber::Local(subscription));
         self.traffic.subscriptions.increment(1.0);
         self.neighbours.subscriber_added(subject, queue);
     }

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use liftbridge_gate::{Arrival, Protocol, Transport, Visitor};
-use liftbridge_pool::{ConnectionPermit, Entrance, Pool};
+use liftbridge_gate::{ConnectionInfo, GateSession, Protocol, Transport};
+use liftbridge_pool::{ConnectionLimiter, ConnectionPermit, Pool};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-use crate::Intake;
+use crate::MessageSink;
 use crate::endpoint::config::{EndpointLimits, EndpointTls, HandshakeFirst};
 use crate::endpoint::connection::{ConnectionRules, End, serve};
 use crate::endpoint::dispatcher::Dispatch;
@@ -29,26 +29,26 @@ use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::{CurrentTerms, KnownTerms};
 use crate::log_throttle::LogThrottle;
 
-/// Makes the intake for one client.
-pub type IntakeOfClient = Arc<dyn Fn() -> Box<dyn Intake> + Send + Sync>;
+/// Makes the sink for one client.
+pub type SinkFactory = Arc<dyn Fn() -> Box<dyn MessageSink> + Send + Sync>;
 
 /// What the accept loop needs to serve clients.
-pub(crate) struct Reception {
+pub(crate) struct Acceptor {
     pub(crate) terms: Arc<CurrentTerms>,
     pub(crate) limits: EndpointLimits,
     pub(crate) session: Arc<SessionConfig>,
     pub(crate) rules: Arc<ConnectionRules>,
     pub(crate) dispatch: Dispatch,
     pub(crate) budget: Pool,
-    pub(crate) intake: IntakeOfClient,
-    pub(crate) entrance: Entrance,
+    pub(crate) sink: SinkFactory,
+    pub(crate) limiter: ConnectionLimiter,
     pub(crate) client_count: AtomicU64,
     /// Limits how often slow clients are logged.
     pub(crate) slow_told: LogThrottle,
 }
 
 /// A client that has a place.
-struct Newcomer {
+struct AcceptedClient {
     id: u64,
     address: SocketAddr,
     place: ConnectionPermit,
@@ -63,14 +63,14 @@ impl Drop for Open<'_> {
     }
 }
 
-impl Reception {
+impl Acceptor {
     /// Accepts clients until the server stops.
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener, tasks: TaskTracker) {
         let terms = self.terms.subscribe();
         tokio::select! {
             biased;
             () = terms.until_stopping() => {}
-            () = self.entrance.accept_each("nats", &listener, |stream, address| self.receive(stream, address, &tasks)) => {}
+            () = self.limiter.accept_each("nats", &listener, |stream, address| self.receive(stream, address, &tasks)) => {}
         }
     }
 
@@ -79,7 +79,7 @@ impl Reception {
         let terms = self.terms.subscribe();
         // A client without a place may stay for its login, which can show that it is another user.
         let may_log_in = || self.session.gate.heeds_credentials() || terms.known().authorization.is_required();
-        let Some(place) = self.entrance.arrive(address.ip()).filter(|place| !place.is_refused() || may_log_in()) else {
+        let Some(place) = self.limiter.arrive(address.ip()).filter(|place| !place.is_refused() || may_log_in()) else {
             self.dispatch.traffic.refused(Refused::Limit);
             // A client expects an INFO before anything else.
             let refusal =
@@ -89,17 +89,22 @@ impl Reception {
             let _ = stream.into_std().and_then(|mut stream| stream.write(refusal.as_bytes()));
             return;
         };
-        let reception = Arc::clone(self);
+        let acceptor = Arc::clone(self);
         tasks.spawn(place.turns().clone().take(async move {
             tokio::select! {
                 biased;
-                () = reception.open(stream, Newcomer { id, address, place: place.clone() }, terms) => {}
-                () = place.until_over() => reception.dispatch.traffic.refused(Refused::Authorization),
+                () = acceptor.open(stream, AcceptedClient { id, address, place: place.clone() }, terms) => {}
+                () = place.until_over() => acceptor.dispatch.traffic.refused(Refused::Authorization),
             }
         }));
     }
 
-    async fn open(&self, mut stream: TcpStream, Newcomer { id, address, place }: Newcomer, terms: KnownTerms) {
+    async fn open(
+        &self,
+        mut stream: TcpStream,
+        AcceptedClient { id, address, place }: AcceptedClient,
+        terms: KnownTerms,
+    ) {
         let tls = terms.known().tls.clone();
         let info = terms.known().info.line(id, address, &self.session.gate);
         let begins = match &tls {
@@ -119,8 +124,8 @@ impl Reception {
                         return;
                     }
                     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let visitor = self.visit(place, Transport::Tls(address, leaf.map(AsRef::as_ref)));
-                    self.serve(stream, visitor, client, terms).await;
+                    let gate_session = self.visit(place, Transport::Tls(address, leaf.map(AsRef::as_ref)));
+                    self.serve(stream, gate_session, client, terms).await;
                 }
                 Err(error) => {
                     self.dispatch.traffic.refused(Refused::Tls);
@@ -130,8 +135,8 @@ impl Reception {
         }
     }
 
-    fn visit(&self, place: ConnectionPermit, transport: Transport<'_>) -> Visitor {
-        self.session.gate.visit_at(Some(place), Arrival { protocol: Protocol::Nats, transport })
+    fn visit(&self, place: ConnectionPermit, transport: Transport<'_>) -> GateSession {
+        self.session.gate.visit_at(Some(place), ConnectionInfo { protocol: Protocol::Nats, transport })
     }
 
     /// Sends the INFO to a client. Returns `false` if the client does not read it.
@@ -146,7 +151,7 @@ impl Reception {
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
-        visitor: Visitor,
+        gate_session: GateSession,
         client: Arc<Client>,
         terms: KnownTerms,
     ) {
@@ -155,8 +160,8 @@ impl Reception {
             Arc::clone(terms.known()),
             Arc::clone(&client),
             self.dispatch.clone(),
-            (self.intake)(),
-            visitor,
+            (self.sink)(),
+            gate_session,
         );
         let traffic = &self.dispatch.traffic;
         traffic.connections.increment(1.0);

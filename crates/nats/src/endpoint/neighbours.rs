@@ -23,14 +23,14 @@ use crate::endpoint::message::Message;
 /// How long to wait before a server that lacks some of the interest is told more.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
 /// The most interests in one frame.
-const LISTENERS_PER_FRAME: usize = 512;
+const INTERESTS_PER_FRAME: usize = 512;
 /// A frame takes no more interests once their subjects and groups have this many bytes.
 const FRAME_BYTES_TARGET: usize = 64 * 1024;
 /// The most bytes of interest that a server is sent at once. This is a part of what may wait for that server, so
 /// that there is room for messages, too.
 const TOLD_AT_ONCE_BYTES: usize = 4 * 1024 * 1024;
 
-/// A subject, and the queue group of its listeners; `None` = they are not members of one.
+/// A subject, and the queue group of its subscribers; `None` = they are not members of one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Interest {
     pub(crate) subject: Arc<str>,
@@ -111,12 +111,12 @@ impl Neighbours {
         Self { frames, client_address, ..Self::default() }
     }
 
-    /// Notes a new listener of this server.
+    /// Notes a new subscriber of this server.
     pub(crate) fn subscriber_added(&self, subject: &str, queue: Option<Arc<str>>) {
         self.change(Interest { subject: subject.into(), queue }, |count| count.saturating_add(1));
     }
 
-    /// Notes that a listener of this server has left.
+    /// Notes that a subscriber of this server has left.
     pub(crate) fn subscriber_removed(&self, subject: &str, queue: Option<Arc<str>>) {
         self.change(Interest { subject: subject.into(), queue }, |count| count.saturating_sub(1));
     }
@@ -124,7 +124,7 @@ impl Neighbours {
     fn change(&self, interest: Interest, change: impl Fn(u32) -> u32) {
         let Some(frames) = &self.frames else { return };
         // Sent under the lock, so that changes arrive in the order in which they happened. They also arrive before
-        // any message that a new listener may be the reply inbox for.
+        // any message that a new subscriber may be the reply inbox for.
         let mut told = self.told.lock();
         let before = told.interest.get(&interest).copied().unwrap_or(0);
         let count = change(before);
@@ -216,7 +216,7 @@ fn part_behind<'a>(
     let begin = up_to.map_or(Bound::Unbounded, Bound::Excluded);
     let mut rest = interest.range::<Interest, _>((begin, Bound::Unbounded)).peekable();
     let (mut part, mut bytes) = (Vec::new(), 0);
-    while part.len() < LISTENERS_PER_FRAME
+    while part.len() < INTERESTS_PER_FRAME
         && bytes < FRAME_BYTES_TARGET
         && let Some((interest, count)) = rest.next()
     {

@@ -1,6 +1,6 @@
 //! Finds the receivers of a message: subscribers of this server, and other servers that have subscribers.
 //!
-//! Publishers remember routes. Each change of the listeners raises a version number, by which a publisher notices
+//! Publishers remember routes. Each change of the subscribers raises a version number, by which a publisher notices
 //! that its routes are old. A change of the access rules does the same, so a lost right holds for the next message.
 
 use std::collections::HashMap;
@@ -11,26 +11,26 @@ use liftbridge_gate::Gate;
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
 
-use crate::endpoint::subject_tree::{ListIndex, Listening, SubjectTree, is_literal};
+use crate::endpoint::subject_tree::{ListIndex, SubjectTree, TreeEntry, is_literal};
 use crate::endpoint::subscription::Subscription;
 
 /// The memory in which one publisher remembers its routes. It is enough for more than a thousand subjects.
 const REMEMBERED_BYTES_MAX: usize = 512 * 1024;
-/// Memory of a remembered route, without its subject text and its listeners.
+/// Memory of a remembered route, without its subject text and its subscribers.
 const ROUTE_BYTES: usize = 256;
-/// Memory of each listener in a remembered route.
-const LISTENER_BYTES: usize = 16;
+/// Memory of each subscriber in a remembered route.
+const SUBSCRIBER_BYTES: usize = 16;
 
 /// A receiver of messages on a subject.
 #[derive(Clone, Debug)]
-pub(crate) enum Listener {
+pub(crate) enum Subscriber {
     /// A client of this server.
     Local(Arc<Subscription>),
     /// Another server, on behalf of its clients.
     Server(Arc<ServerInterest>),
 }
 
-impl Listening for Listener {
+impl TreeEntry for Subscriber {
     fn place(&self) -> &ListIndex {
         match self {
             Self::Local(subscription) => &subscription.place,
@@ -48,29 +48,29 @@ pub(crate) struct ServerInterest {
     pub(crate) queue: Option<Arc<str>>,
     /// How many members the queue group has at that server.
     pub(crate) members: u32,
-    /// Its index among the listeners of the subject.
+    /// Its index among the subscribers of the subject.
     pub(crate) place: ListIndex,
 }
 
-/// The listeners of all subjects.
+/// The subscribers of all subjects.
 #[derive(Debug)]
 pub(crate) struct Router {
     gate: Gate,
-    listeners: RwLock<SubjectTree<Listener>>,
+    subscribers: RwLock<SubjectTree<Subscriber>>,
     /// Grows with every change.
     version: AtomicU64,
 }
 
 impl Router {
-    /// No listeners. Clients get the messages that `gate` allows them.
+    /// No subscribers. Clients get the messages that `gate` allows them.
     pub(crate) fn new(gate: Gate) -> Self {
-        Self { gate, listeners: RwLock::default(), version: AtomicU64::new(0) }
+        Self { gate, subscribers: RwLock::default(), version: AtomicU64::new(0) }
     }
 
-    /// Adds a listener to a legal subject.
-    pub(crate) fn add(&self, subject: &str, listener: Listener) {
-        let mut listeners = self.listeners.write();
-        listeners.insert(subject, listener);
+    /// Adds a subscriber to a legal subject.
+    pub(crate) fn add(&self, subject: &str, subscriber: Subscriber) {
+        let mut subscribers = self.subscribers.write();
+        subscribers.insert(subject, subscriber);
         self.version.fetch_add(1, Ordering::Release);
     }
 
@@ -85,18 +85,18 @@ impl Router {
     }
 
     fn remove(&self, subject: &str, place: &ListIndex) -> bool {
-        let mut listeners = self.listeners.write();
-        let removed = listeners.remove(subject, place).is_some();
+        let mut subscribers = self.subscribers.write();
+        let removed = subscribers.remove(subject, place).is_some();
         if removed {
             self.version.fetch_add(1, Ordering::Release);
         }
         removed
     }
 
-    /// Whether `subject` has a listener.
-    pub(crate) fn has_listener(&self, subject: &str) -> bool {
+    /// Whether `subject` has a subscriber.
+    pub(crate) fn has_subscriber(&self, subject: &str) -> bool {
         let mut is_found = false;
-        self.listeners.read().find(subject, |_| {
+        self.subscribers.read().find(subject, |_| {
             is_found = true;
             false
         });
@@ -105,8 +105,8 @@ impl Router {
 
     fn route(&self, subject: &str) -> Route {
         let mut route = Route { subject: subject.into(), is_literal: is_literal(subject), ..Route::default() };
-        self.listeners.read().find(subject, |listener| {
-            route.add(listener);
+        self.subscribers.read().find(subject, |subscriber| {
+            route.add(subscriber);
             true
         });
         route
@@ -137,14 +137,14 @@ pub(crate) struct QueueRoute {
 }
 
 impl Route {
-    fn add(&mut self, listener: &Listener) {
-        match listener {
-            Listener::Local(subscription) if !subscription.may_hear(&self.subject) => {}
-            Listener::Local(subscription) => match &subscription.queue {
+    fn add(&mut self, subscriber: &Subscriber) {
+        match subscriber {
+            Subscriber::Local(subscription) if !subscription.may_hear(&self.subject) => {}
+            Subscriber::Local(subscription) => match &subscription.queue {
                 None => self.subscriptions.push(Arc::clone(subscription)),
                 Some(name) => self.queue(name).members.push(Arc::clone(subscription)),
             },
-            Listener::Server(interest) => match &interest.queue {
+            Subscriber::Server(interest) => match &interest.queue {
                 None if self.servers.contains(&interest.server) => {}
                 None => self.servers.push(interest.server.clone()),
                 Some(name) => self.queue(name).elsewhere.push((interest.server.clone(), interest.members)),
@@ -155,8 +155,8 @@ impl Route {
     /// The approximate memory of this route.
     fn cost_bytes(&self) -> usize {
         let in_queues = self.queues.iter().map(|queue| 1 + queue.members.len() + queue.elsewhere.len());
-        let listener_count = self.subscriptions.len() + self.servers.len() + in_queues.sum::<usize>();
-        ROUTE_BYTES + self.subject.len() * 2 + listener_count * LISTENER_BYTES
+        let subscriber_count = self.subscriptions.len() + self.servers.len() + in_queues.sum::<usize>();
+        ROUTE_BYTES + self.subject.len() * 2 + subscriber_count * SUBSCRIBER_BYTES
     }
 
     fn queue(&mut self, name: &Arc<str>) -> &mut QueueRoute {
@@ -225,16 +225,16 @@ mod tests {
     }
 
     #[test]
-    fn remembered_routes_are_forgotten_when_a_listener_comes_or_goes() {
+    fn remembered_routes_are_forgotten_when_a_subscriber_comes_or_goes() {
         let (router, mut routes) = (Router::new(open_gate()), RememberedRoutes::default());
         assert!(routes.of("a.b", &router).servers.is_empty());
         let other = interest("other", "a.*", None);
-        router.add("a.*", Listener::Server(Arc::clone(&other)));
+        router.add("a.*", Subscriber::Server(Arc::clone(&other)));
         assert_eq!(routes.of("a.b", &router).servers, std::slice::from_ref(&other.server));
         assert!(Arc::ptr_eq(&routes.of("a.b", &router), &routes.of("a.b", &router)));
         assert!(router.remove_interest(&other) && !router.remove_interest(&other));
         assert!(routes.of("a.b", &router).servers.is_empty());
-        assert!(!router.has_listener("a.b"));
+        assert!(!router.has_subscriber("a.b"));
     }
 
     #[test]
@@ -242,7 +242,7 @@ mod tests {
         let router = Router::new(open_gate());
         for (subject, queue) in [("a.*", None), ("a.>", None), ("a.*", Some("q")), ("a.b", Some("q")), (">", Some("r"))]
         {
-            router.add(subject, Listener::Server(interest("other", subject, queue)));
+            router.add(subject, Subscriber::Server(interest("other", subject, queue)));
         }
         let route = router.route("a.b");
         assert_eq!(route.servers.len(), 1);
@@ -265,7 +265,7 @@ mod tests {
         assert!((1000..2000).contains(&most(4)));
         assert!((50..100).contains(&most(4000)), "long subjects take more");
         for _ in 0..1000 {
-            router.add(">", Listener::Server(interest("other", ">", Some("q"))));
+            router.add(">", Subscriber::Server(interest("other", ">", Some("q"))));
         }
         assert!((20..50).contains(&most(4)), "so do those that many listen to");
     }

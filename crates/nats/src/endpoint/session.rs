@@ -12,11 +12,11 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Action;
-use liftbridge_gate::{Caller, Delay, Gate, Need, Visitor};
+use liftbridge_gate::{Caller, Delay, Gate, GateSession, Need};
 use liftbridge_pool::Pool;
 use tracing::debug;
 
-use crate::endpoint::authorization::Shown;
+use crate::endpoint::authorization::ClientCredentials;
 use crate::endpoint::client_options::ClientOptions;
 use crate::endpoint::config::EndpointLimits;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
@@ -29,7 +29,7 @@ use crate::endpoint::subject_tree::is_legal;
 use crate::endpoint::subscription::{Client, Subscription};
 use crate::endpoint::terms::Terms;
 use crate::endpoint::violation::Violation;
-use crate::{Forbidden, Intake, Published, Waiting};
+use crate::{Forbidden, MessageSink, Published, Waiting};
 use access::Admitted;
 use subscriptions::Subscriptions;
 
@@ -77,11 +77,11 @@ pub(crate) struct Session {
     client: Arc<Client>,
     shared: Dispatch,
     dispatcher: Dispatcher,
-    intake: Box<dyn Intake>,
+    sink: Box<dyn MessageSink>,
     options: ClientOptions,
     terms: Arc<Terms>,
-    shown: Shown,
-    pub(crate) visitor: Visitor,
+    shown: ClientCredentials,
+    pub(crate) gate_session: GateSession,
     /// `None` = the client has not logged in.
     admitted: Option<Admitted>,
     /// Whether the gate is checking the client's credentials.
@@ -98,19 +98,19 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// A new session of a client that was sent the INFO of these terms. Messages for streams go to `intake`.
+    /// A new session of a client that was sent the INFO of these terms. Messages for streams go to `sink`.
     pub(crate) fn new(
         config: Arc<SessionConfig>,
         terms: Arc<Terms>,
         client: Arc<Client>,
         shared: Dispatch,
-        intake: Box<dyn Intake>,
-        visitor: Visitor,
+        sink: Box<dyn MessageSink>,
+        gate_session: GateSession,
     ) -> Self {
         Self {
             terms,
-            shown: Shown::default(),
-            visitor,
+            shown: ClientCredentials::default(),
+            gate_session,
             admitted: None,
             is_logging_in: false,
             is_greeted: false,
@@ -120,7 +120,7 @@ impl Session {
             dispatcher: Dispatcher::new(shared.clone(), client.id),
             client,
             shared,
-            intake,
+            sink,
             options: ClientOptions::default(),
             was_heard: false,
             unanswered_pings: 0,
@@ -180,7 +180,7 @@ impl Session {
     /// Hands over what was published, because no more bytes are at hand. The caller has to wait for what this
     /// returns: for room in streams, and for a moment for a subscriber that is close to being cut off as too slow.
     pub(crate) fn hand_over(&mut self) -> (Option<Waiting>, Option<Arc<Client>>) {
-        let waiting = self.intake.hand_over();
+        let waiting = self.sink.hand_over();
         (waiting, self.flush())
     }
 
@@ -274,11 +274,11 @@ impl Session {
             return Ok(None);
         }
         let route = self.dispatcher.route(message.subject);
-        let is_stored = route.is_literal && self.intake.reaches(message.subject);
+        let is_stored = route.is_literal && self.sink.reaches(message.subject);
         // Streams come first: if they refuse the message, subscribers must not get it either.
         let sender = &mut self.admitted.as_mut().ok_or(Refusal::Unauthorized)?.sender;
         let stored = match is_stored {
-            true => self.intake.take(sender, published(message, input)),
+            true => self.sink.take(sender, published(message, input)),
             false => sender.admit_unstored(message.subject).map(|()| None),
         };
         let waiting = match stored {

@@ -1,4 +1,4 @@
-//! The listeners of all subjects, in a tree of subject tokens. This module also defines which subjects are legal
+//! The subscribers of all subjects, in a tree of subject tokens. This module also defines which subjects are legal
 //! and which ones match.
 
 use std::collections::HashMap;
@@ -36,20 +36,20 @@ fn has_blank(subject: &str) -> bool {
     subject.contains(|c: char| c.is_ascii_whitespace())
 }
 
-/// The index of a listener among the listeners of the same subject. Only the tree changes it, in methods
+/// The index of a subscriber among the subscribers of the same subject. Only the tree changes it, in methods
 /// that take `&mut self`.
 #[derive(Debug, Default)]
 pub(crate) struct ListIndex(AtomicUsize);
 
-/// A listener in the tree. It is in the tree at most once and knows its index there, so removing it takes the same
-/// time however many other listeners there are.
-pub(crate) trait Listening {
-    /// The listener's index. Must always return the same object.
+/// A subscriber in the tree. It is in the tree at most once and knows its index there, so removing it takes the same
+/// time however many other subscribers there are.
+pub(crate) trait TreeEntry {
+    /// The subscriber's index. Must always return the same object.
     fn place(&self) -> &ListIndex;
 }
 
-/// Listeners by subject. Finding the listeners of a message takes one step for each token of its subject, however
-/// many listeners there are.
+/// Subscribers by subject. Finding the subscribers of a message takes one step for each token of its subject, however
+/// many subscribers there are.
 #[derive(Debug)]
 pub(crate) struct SubjectTree<T> {
     root: Node<T>,
@@ -61,9 +61,9 @@ struct Node<T> {
     literal: HashMap<Box<str>, Box<Node<T>>>,
     /// The child for `*`.
     any: Option<Box<Node<T>>>,
-    /// Listeners whose subject ends with `>` here: they match everything below.
+    /// Subscribers whose subject ends with `>` here: they match everything below.
     rest: Vec<T>,
-    /// Listeners whose subject ends here.
+    /// Subscribers whose subject ends here.
     here: Vec<T>,
 }
 
@@ -79,26 +79,26 @@ impl<T> Default for Node<T> {
     }
 }
 
-impl<T: Listening> SubjectTree<T> {
-    /// Adds a listener to a legal subject.
-    pub(crate) fn insert(&mut self, subject: &str, listener: T) {
+impl<T: TreeEntry> SubjectTree<T> {
+    /// Adds a subscriber to a legal subject.
+    pub(crate) fn insert(&mut self, subject: &str, subscriber: T) {
         let mut node = &mut self.root;
         for token in subject.split('.') {
             node = match token {
-                REST => return push(&mut node.rest, listener),
+                REST => return push(&mut node.rest, subscriber),
                 ANY => node.any.get_or_insert_default(),
                 _ => node.literal.entry(token.into()).or_default(),
             };
         }
-        push(&mut node.here, listener);
+        push(&mut node.here, subscriber);
     }
 
-    /// Removes the listener with this place from the listeners of exactly this subject.
+    /// Removes the subscriber with this place from the subscribers of exactly this subject.
     pub(crate) fn remove(&mut self, subject: &str, place: &ListIndex) -> Option<T> {
         self.root.remove(subject.split('.'), place)
     }
 
-    /// Calls `found` with each listener whose subject matches the subject of a message, until `found` returns
+    /// Calls `found` with each subscriber whose subject matches the subject of a message, until `found` returns
     /// `false`.
     pub(crate) fn find<'a>(&'a self, published: &str, mut found: impl FnMut(&'a T) -> bool) {
         if !published.split('.').any(str::is_empty) {
@@ -106,34 +106,34 @@ impl<T: Listening> SubjectTree<T> {
         }
     }
 
-    /// Whether the tree has no listeners.
+    /// Whether the tree has no subscribers.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.root.is_empty()
     }
 }
 
-fn push<T: Listening>(listeners: &mut Vec<T>, listener: T) {
-    listener.place().0.store(listeners.len(), Ordering::Relaxed);
-    listeners.push(listener);
+fn push<T: TreeEntry>(subscribers: &mut Vec<T>, subscriber: T) {
+    subscriber.place().0.store(subscribers.len(), Ordering::Relaxed);
+    subscribers.push(subscriber);
 }
 
-fn take<T: Listening>(listeners: &mut Vec<T>, place: &ListIndex) -> Option<T> {
+fn take<T: TreeEntry>(subscribers: &mut Vec<T>, place: &ListIndex) -> Option<T> {
     let number = place.0.load(Ordering::Relaxed);
-    // A listener that was already removed still has its old index, at which another listener may be by now.
-    listeners.get(number).filter(|listener| std::ptr::eq(listener.place(), place))?;
-    let listener = listeners.swap_remove(number);
-    if let Some(moved) = listeners.get(number) {
+    // A subscriber that was already removed still has its old index, at which another subscriber may be by now.
+    subscribers.get(number).filter(|subscriber| std::ptr::eq(subscriber.place(), place))?;
+    let subscriber = subscribers.swap_remove(number);
+    if let Some(moved) = subscribers.get(number) {
         moved.place().0.store(number, Ordering::Relaxed);
     }
-    // Give memory back once most listeners are gone.
-    if listeners.len() * 4 < listeners.capacity() {
-        listeners.shrink_to(listeners.len() * 2);
+    // Give memory back once most subscribers are gone.
+    if subscribers.len() * 4 < subscribers.capacity() {
+        subscribers.shrink_to(subscribers.len() * 2);
     }
-    Some(listener)
+    Some(subscriber)
 }
 
-impl<T: Listening> Node<T> {
+impl<T: TreeEntry> Node<T> {
     fn is_empty(&self) -> bool {
         self.literal.is_empty() && self.any.is_none() && self.rest.is_empty() && self.here.is_empty()
     }
@@ -190,7 +190,7 @@ mod tests {
         place: ListIndex,
     }
 
-    impl Listening for Arc<Numbered> {
+    impl TreeEntry for Arc<Numbered> {
         fn place(&self) -> &ListIndex {
             &self.place
         }
@@ -198,19 +198,22 @@ mod tests {
 
     type Tree = SubjectTree<Arc<Numbered>>;
 
-    /// A tree with one listener for each of these subjects, and the listeners in the order of the subjects.
+    /// A tree with one subscriber for each of these subjects, and the subscribers in the order of the subjects.
     fn tree(subjects: &[String]) -> (Tree, Vec<Arc<Numbered>>) {
         let mut tree = SubjectTree::default();
-        let listeners = (0..subjects.len()).map(|number| Arc::new(Numbered { number, ..Numbered::default() }));
-        let listeners: Vec<Arc<Numbered>> = listeners.collect();
-        subjects.iter().zip(&listeners).for_each(|(subject, listener)| tree.insert(subject, Arc::clone(listener)));
-        (tree, listeners)
+        let subscribers = (0..subjects.len()).map(|number| Arc::new(Numbered { number, ..Numbered::default() }));
+        let subscribers: Vec<Arc<Numbered>> = subscribers.collect();
+        subjects
+            .iter()
+            .zip(&subscribers)
+            .for_each(|(subject, subscriber)| tree.insert(subject, Arc::clone(subscriber)));
+        (tree, subscribers)
     }
 
     fn found(tree: &Tree, published: &str) -> Vec<usize> {
         let mut all = Vec::new();
-        tree.find(published, |listener| {
-            all.push(listener.number);
+        tree.find(published, |subscriber| {
+            all.push(subscriber.number);
             true
         });
         all.sort_unstable();
@@ -227,18 +230,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_tree_finds_the_listeners_that_each_subject_matches_and_none_that_left(
+        fn a_tree_finds_the_subscribers_that_each_subject_matches_and_none_that_left(
             subjects in prop::collection::vec(pattern(), 0..12),
             leaving in prop::collection::vec(any::<bool>(), 12),
             published in subject(&["a", "b", "c"]),
         ) {
             let matches = |number: &usize| Subject::new(&subjects[*number]).unwrap().matches(&published);
-            let (mut tree, listeners) = tree(&subjects);
+            let (mut tree, subscribers) = tree(&subjects);
             let all: Vec<usize> = (0..subjects.len()).filter(matches).collect();
             prop_assert_eq!(found(&tree, &published), all);
             for (number, subject) in subjects.iter().enumerate().filter(|(number, _)| leaving[*number]) {
-                let place = &listeners[number].place;
-                prop_assert_eq!(tree.remove(subject, place).map(|listener| listener.number), Some(number));
+                let place = &subscribers[number].place;
+                prop_assert_eq!(tree.remove(subject, place).map(|subscriber| subscriber.number), Some(number));
                 prop_assert!(tree.remove(subject, place).is_none());
             }
             let left: Vec<usize> = (0..subjects.len()).filter(matches).filter(|number| !leaving[*number]).collect();
@@ -246,22 +249,22 @@ mod tests {
         }
 
         #[test]
-        fn nothing_is_left_of_listeners_that_left(subjects in prop::collection::vec(pattern(), 0..12)) {
-            let (mut tree, listeners) = tree(&subjects);
-            for (subject, listener) in subjects.iter().zip(&listeners) {
-                tree.remove(subject, &listener.place);
+        fn nothing_is_left_of_subscribers_that_left(subjects in prop::collection::vec(pattern(), 0..12)) {
+            let (mut tree, subscribers) = tree(&subjects);
+            for (subject, subscriber) in subjects.iter().zip(&subscribers) {
+                tree.remove(subject, &subscriber.place);
             }
             prop_assert!(tree.is_empty());
         }
     }
 
     #[test]
-    fn hundreds_of_thousands_of_listeners_to_one_subject_leave_at_little_cost() {
+    fn hundreds_of_thousands_of_subscribers_to_one_subject_leave_at_little_cost() {
         let subjects = vec!["news".to_owned(); 300_000];
-        let (mut tree, listeners) = tree(&subjects);
-        // Remove the listeners from last to first.
-        for listener in listeners.iter().rev() {
-            assert!(tree.remove("news", &listener.place).is_some());
+        let (mut tree, subscribers) = tree(&subjects);
+        // Remove the subscribers from last to first.
+        for subscriber in subscribers.iter().rev() {
+            assert!(tree.remove("news", &subscriber.place).is_some());
         }
         assert!(tree.is_empty());
     }
@@ -290,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_on_an_illegal_subject_reaches_no_listener() {
+    fn a_message_on_an_illegal_subject_reaches_no_subscriber() {
         let (tree, _) = tree(&[">".to_owned()]);
         assert_eq!(found(&tree, "a..b"), Vec::<usize>::new());
         assert_eq!(found(&tree, "a.b"), [0]);

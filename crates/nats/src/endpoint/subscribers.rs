@@ -27,7 +27,7 @@ impl Subscribers {
 
 impl Network for Subscribers {
     fn has_interest(&self, subject: &str) -> bool {
-        self.shared.router.has_listener(subject)
+        self.shared.router.has_subscriber(subject)
     }
 
     fn publish(&self, subject: &str, payload: Bytes) {

@@ -23,8 +23,8 @@ use crate::endpoint::session::{Session, SessionConfig, Step};
 use crate::endpoint::shared_budget::{for_deliveries, for_subscriptions};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::CurrentTerms;
-use crate::testing::{open_gate, visitor};
-use crate::{Forbidden, Intake, Published, Sender, Waiting};
+use crate::testing::{gate_session, open_gate};
+use crate::{Forbidden, MessageSink, Published, Sender, Waiting};
 
 /// Users with these names and passwords. They may do everything.
 pub(crate) fn users<const N: usize>(users: [(&str, &str); N]) -> Authorization {
@@ -46,7 +46,7 @@ pub(crate) struct Streams {
     pub(crate) is_full: Arc<AtomicBool>,
 }
 
-impl Intake for Streams {
+impl MessageSink for Streams {
     fn reaches(&mut self, subject: &str) -> bool {
         subject.starts_with("stream.")
     }
@@ -112,10 +112,10 @@ impl Endpoint {
         self.clients += 1;
         let outbox = Outbox::new(4096, &for_deliveries(0));
         let client = Arc::new(Client::new(self.clients, SocketAddr::from(([127, 0, 0, 1], 1)), outbox));
-        let intake = Box::new(self.streams.clone());
+        let sink = Box::new(self.streams.clone());
         let terms = Arc::clone(self.terms.subscribe().known());
         let (config, shared) = (Arc::clone(&self.config), self.shared.clone());
-        let session = Session::new(config, terms, Arc::clone(&client), shared, intake, visitor(&self.config.gate));
+        let session = Session::new(config, terms, Arc::clone(&client), shared, sink, gate_session(&self.config.gate));
         Caller { client, session }
     }
 

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use super::*;
 use crate::endpoint::testing::users;
 use crate::testing::open_gate;
-use crate::{Forbidden, Intake, Published, Sender, Waiting};
+use crate::{Forbidden, MessageSink, Published, Sender, Waiting};
 use liftbridge_gate::{GateConfig, ListenerLimits};
 
 /// The timeout for each step. Nothing in a test takes this long.
@@ -22,10 +22,10 @@ async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
-/// An intake without streams.
+/// A sink without streams.
 struct Nowhere;
 
-impl Intake for Nowhere {
+impl MessageSink for Nowhere {
     fn reaches(&mut self, _subject: &str) -> bool {
         false
     }
@@ -367,7 +367,7 @@ struct Patient {
     stored: Arc<parking_lot::Mutex<Vec<Bytes>>>,
 }
 
-impl Intake for Patient {
+impl MessageSink for Patient {
     fn reaches(&mut self, _subject: &str) -> bool {
         true
     }
@@ -387,8 +387,8 @@ impl Intake for Patient {
 async fn messages_published_before_a_mistake_are_stored() {
     let streams = Patient::default();
     let mut endpoint = Endpoint::bind(config(), open_gate()).await.unwrap();
-    let intake = streams.clone();
-    endpoint.serve("test", "cluster", Arc::new(move || Box::new(intake.clone())));
+    let sink = streams.clone();
+    endpoint.serve("test", "cluster", Arc::new(move || Box::new(sink.clone())));
     let mut client = TcpStream::connect(endpoint.address()).await.unwrap();
     client.write_all(b"PUB a 1\r\n1\r\nPUB a 1\r\n2\r\nNONSENSE\r\n").await.unwrap();
     let mut heard = String::new();

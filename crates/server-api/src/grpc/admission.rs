@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName};
 use liftbridge_auth::{Authorized, Limit};
-use liftbridge_gate::{Caller, Credentials, Governed, Need, Refusal, Visitor};
+use liftbridge_gate::{Caller, Credentials, GateSession, Need, NeedsRights, Refusal};
 use liftbridge_proto::CLIENT_ID;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
@@ -20,14 +20,18 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 static CLIENT_ID_HEADER: HeaderName = HeaderName::from_static(CLIENT_ID);
 
 /// The client of a call with these headers. `None` for the calls that need none: health, and the logins themselves.
-pub(super) async fn log_in(visitor: &Visitor, path: &str, headers: &HeaderMap) -> Result<Option<Caller>, Refusal> {
+pub(super) async fn log_in(
+    gate_session: &GateSession,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<Option<Caller>, Refusal> {
     let is_login = matches!(path, "/liftbridge.v1.Auth/Authenticate" | "/liftbridge.v1.Auth/ChangePassword");
     if is_login || path.starts_with("/grpc.health.v1.Health/") {
         return Ok(None);
     }
     let credentials = headers.get(AUTHORIZATION).and_then(|value| Credentials::of_header(value.as_bytes()));
     let client_id = headers.get(&CLIENT_ID_HEADER).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
-    visitor.caller(credentials.as_ref(), client_id).await.map(Some)
+    gate_session.caller(credentials.as_ref(), client_id).await.map(Some)
 }
 
 /// A call and its client.
@@ -77,7 +81,7 @@ pub(super) fn timeout_of_publish(deadline: Option<Instant>) -> Option<Duration> 
 }
 
 /// Lets a request pass the gate.
-pub(super) fn admit<T: Governed>(caller: &Caller, request: T) -> Result<Authorized<T>, Status> {
+pub(super) fn admit<T: NeedsRights>(caller: &Caller, request: T) -> Result<Authorized<T>, Status> {
     caller.admit(request).map_err(status::refused)
 }
 

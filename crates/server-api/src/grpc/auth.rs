@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
 use liftbridge_auth::InvalidVerifier;
-use liftbridge_gate::{Login, SaslStep, Token, Visitor};
+use liftbridge_gate::{GateSession, Login, SaslStep, Token};
 use liftbridge_proto::v1::auth_server::Auth;
 use liftbridge_proto::v1::{self, SaslMessage};
 use tokio::sync::mpsc;
@@ -34,7 +34,7 @@ impl Auth for ApiService {
     async fn authenticate(&self, request: Request<Streaming<SaslMessage>>) -> Result<Response<Answers>, Status> {
         converse("Authenticate", request, async |mut exchange: Exchange| {
             let (login, data) = exchange.log_in().await?;
-            let Token { text, expires_at } = exchange.visitor.token_for(&login).await.map_err(status::refused)?;
+            let Token { text, expires_at } = exchange.gate_session.token_for(&login).await.map_err(status::refused)?;
             exchange.send(SaslMessage { data, token: text, expires_at, ..SaslMessage::default() });
             Ok(())
         })
@@ -47,7 +47,7 @@ impl Auth for ApiService {
             exchange.send(SaslMessage { data, ..SaslMessage::default() });
             let verifiers = String::from_utf8_lossy(&exchange.receive().await?.data).parse();
             let verifiers = verifiers.map_err(|error: InvalidVerifier| status::invalid(&error))?;
-            let caller = exchange.visitor.caller_for(login, None);
+            let caller = exchange.gate_session.caller_for(login, None);
             caller.change_password(&broker, verifiers).await.map(drop).map_err(status::access)
         })
     }
@@ -75,7 +75,7 @@ impl ApiService {
 
 /// The messages of one call, in both directions.
 struct Exchange {
-    visitor: Visitor,
+    gate_session: GateSession,
     requests: Streaming<SaslMessage>,
     answers: mpsc::Sender<Result<SaslMessage, Status>>,
 }
@@ -84,7 +84,7 @@ impl Exchange {
     /// Runs the rounds of a login. Returns it with the data of the server's last message, which is not sent yet.
     async fn log_in(&mut self) -> Result<(Login, Bytes), Status> {
         let SaslMessage { mechanism, data, .. } = self.receive().await?;
-        match self.visitor.begin_sasl(&mechanism, &data).await.map_err(status::refused)? {
+        match self.gate_session.begin_sasl(&mechanism, &data).await.map_err(status::refused)? {
             SaslStep::Done(login) => Ok((login, Bytes::new())),
             SaslStep::Challenge(round, challenge) => {
                 self.send(SaslMessage { data: challenge.into(), ..SaslMessage::default() });
@@ -112,9 +112,10 @@ fn converse<F: Future<Output = Result<(), Status>> + Send + 'static>(
     mut request: Request<Streaming<SaslMessage>>,
     exchange: impl FnOnce(Exchange) -> F,
 ) -> Result<Response<Answers>, Status> {
-    let visitor = request.extensions_mut().remove().ok_or_else(|| Status::internal("the call has no connection"))?;
+    let gate_session =
+        request.extensions_mut().remove().ok_or_else(|| Status::internal("the call has no connection"))?;
     let (answers, mut sent) = mpsc::channel(ANSWERS_MAX + 1);
-    let running = exchange(Exchange { visitor, requests: request.into_inner(), answers: answers.clone() });
+    let running = exchange(Exchange { gate_session, requests: request.into_inner(), answers: answers.clone() });
     let running = timed(rpc, Some(Instant::now() + LOGIN_TIME_MAX), running).map(move |ended| {
         // The error follows the messages, so it takes their way.
         let _ = ended.map_err(|status| answers.try_send(Err(status)));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, Request, Response};
-use liftbridge_gate::{Caller, Refusal, Visitor};
+use liftbridge_gate::{Caller, GateSession, Refusal};
 use liftbridge_listener::{CountedAnswer, Turn, WhenFull, call_bytes};
 use liftbridge_pool::{Claim, Full};
 use parking_lot::Mutex;
@@ -44,7 +44,7 @@ impl Shape {
 /// What the calls of one connection share.
 #[derive(Debug)]
 pub(super) struct ConnectionMemory {
-    visitor: Visitor,
+    gate_session: GateSession,
     turn: Turn,
     /// Each publishing call has a clone.
     publishers: Arc<()>,
@@ -59,13 +59,13 @@ pub(super) struct CallMemory {
 }
 
 impl ConnectionMemory {
-    pub(super) fn new(visitor: Visitor) -> Self {
-        Self { visitor, turn: Turn::default(), publishers: Arc::default() }
+    pub(super) fn new(gate_session: GateSession) -> Self {
+        Self { gate_session, turn: Turn::default(), publishers: Arc::default() }
     }
 
     /// Takes the memory for a call, and makes its body count too.
     pub(super) fn begin<B>(&self, request: Request<B>) -> Result<(CallMemory, Request<CountedBody<B>>), Refusal> {
-        let (mut claim, shape) = (self.visitor.claim(), Shape::of(request.uri().path()));
+        let (mut claim, shape) = (self.gate_session.claim(), Shape::of(request.uri().path()));
         if !claim.try_resize(call_bytes(&request)) {
             return Err(claim.refuse().into());
         }
@@ -87,22 +87,22 @@ impl ConnectionMemory {
             when_full,
             _publisher: (shape == Shape::Publishing).then(|| Arc::clone(&self.publishers)),
         };
-        let count = Count::new(Arc::clone(&memory.claim), keeps, self.visitor.request_time());
+        let count = Count::new(Arc::clone(&memory.claim), keeps, self.gate_session.request_time());
         Ok((memory, request.map(|body| CountedBody::new(body, count))))
     }
 }
 
 impl CallMemory {
     /// Counts the call for its client, now that it has logged in.
-    pub(super) fn hand_over(&self, visitor: &Visitor, caller: &Caller) -> Result<(), Refusal> {
-        visitor.hand_over(&mut self.claim.lock(), caller)
+    pub(super) fn hand_over(&self, gate_session: &GateSession, caller: &Caller) -> Result<(), Refusal> {
+        gate_session.hand_over(&mut self.claim.lock(), caller)
     }
 
     /// Makes the answer count.
-    pub(super) fn answer(self, visitor: &Visitor, response: Response<Body>) -> Response<Body> {
+    pub(super) fn answer(self, gate_session: &GateSession, response: Response<Body>) -> Response<Body> {
         let claim = match self.shape {
             Shape::Short | Shape::Publishing => self.claim.lock().another(),
-            Shape::Subscription | Shape::Working => visitor.claim_for_deliveries(),
+            Shape::Subscription | Shape::Working => gate_session.claim_for_deliveries(),
         };
         let when_full = self.when_full.clone();
         let held = (self.shape != Shape::Subscription).then_some(self);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Limit;
 use liftbridge_broker::{AckInbox, Acked, Publish, PublishError, PublishOutcome, PublishReply};
-use liftbridge_gate::{Caller, Governed};
+use liftbridge_gate::{Caller, NeedsRights};
 use liftbridge_listener::{StoredContext, deadline};
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
@@ -74,7 +74,7 @@ impl ApiService {
     pub(super) async fn wait_to_publish(
         &self,
         caller: &Caller,
-        (publish, bytes): (&impl Governed, usize),
+        (publish, bytes): (&impl NeedsRights, usize),
         reply_to: &ReplyTo,
         deadline: Option<Instant>,
     ) -> Result<Duration, Status> {

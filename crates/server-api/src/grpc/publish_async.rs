@@ -7,7 +7,7 @@
 
 mod answer;
 mod encoder;
-mod intake;
+mod inbound;
 mod message;
 
 use std::collections::VecDeque;
@@ -32,7 +32,7 @@ use super::{ApiService, convert, status};
 use crate::metrics::{PUBLISH_ASYNC, StoredLatency, count_publish_stream, request_finished};
 pub(super) use answer::Answer;
 pub(super) use encoder::AnswerEncoder;
-use intake::{Intake, IntakeEnd, PendingReply};
+use inbound::{Inbound, InboundEnd, PendingReply};
 pub(super) use message::{CorrelationId, PublishMessage, PublishReader, by_name};
 
 /// How many messages of one call may be accepted without their answers having left. At this limit the server reads no
@@ -57,7 +57,7 @@ impl ApiService {
             Some(millis) => self.broker.answering_within(Duration::from_millis(millis)),
             None => self.broker.clone(),
         };
-        let intake = Intake {
+        let inbound = Inbound {
             compression,
             messages: request.into_inner(),
             publisher: Publisher::new(broker),
@@ -72,7 +72,7 @@ impl ApiService {
             end: None,
         };
         Ok(Answers {
-            phase: Phase::TakingIn(Box::new(intake)),
+            phase: Phase::TakingIn(Box::new(inbound)),
             pending: Slab::new(),
             replies,
             outcomes: VecDeque::new(),
@@ -88,7 +88,7 @@ impl ApiService {
 
 enum Phase {
     /// More messages may come.
-    TakingIn(Box<Intake<RequestMessages<PublishMessage>>>),
+    TakingIn(Box<Inbound<RequestMessages<PublishMessage>>>),
     /// No more messages come. The call ends after the outstanding answers.
     Draining { until: Pin<Box<Sleep>>, end: Result<(), Status> },
     /// The call has ended.
@@ -166,8 +166,8 @@ impl Answers {
         self.outcomes = VecDeque::new();
         self.refused = VecDeque::new();
         self.replies.shrink();
-        if let Phase::TakingIn(intake) = &mut self.phase {
-            intake.publisher.shrink();
+        if let Phase::TakingIn(inbound) = &mut self.phase {
+            inbound.publisher.shrink();
         }
     }
 
@@ -202,16 +202,16 @@ impl Answers {
     /// Advances the current phase. Returns `Ready` when there is something new to check.
     fn poll_phase(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match &mut self.phase {
-            Phase::TakingIn(intake) => {
-                let Poll::Ready(end) = intake.poll(context, &mut self.pending, &mut self.refused) else {
+            Phase::TakingIn(inbound) => {
+                let Poll::Ready(end) = inbound.poll(context, &mut self.pending, &mut self.refused) else {
                     // Refusals are answers that can leave now.
                     return if self.refused.is_empty() { Poll::Pending } else { Poll::Ready(()) };
                 };
                 let (time, end) = match end {
-                    IntakeEnd::HalfClosed => (DRAIN_TIME_MAX, Ok(())),
-                    IntakeEnd::Stopping { taken } => (DRAIN_TIME_MAX, Err(stopping(taken))),
-                    IntakeEnd::Invalid(status) => (DRAIN_TIME_MAX, Err(status)),
-                    IntakeEnd::Failed(status) => (Duration::ZERO, Err(status)),
+                    InboundEnd::HalfClosed => (DRAIN_TIME_MAX, Ok(())),
+                    InboundEnd::Stopping { taken } => (DRAIN_TIME_MAX, Err(stopping(taken))),
+                    InboundEnd::Invalid(status) => (DRAIN_TIME_MAX, Err(status)),
+                    InboundEnd::Failed(status) => (Duration::ZERO, Err(status)),
                 };
                 self.phase = Phase::Draining { until: Box::pin(tokio::time::sleep(time)), end };
                 Poll::Ready(())

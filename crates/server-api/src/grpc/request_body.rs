@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use liftbridge_pool::{Claim, Pace, TooSlow};
+use liftbridge_pool::{Claim, ReadDeadline, TooSlow};
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep_until};
 use tonic::Status;
@@ -45,7 +45,7 @@ pub(super) struct Count {
     unfinished_fields: usize,
     timeout: Duration,
     /// Set once the server has had to wait for the rest of the request, or of the present message.
-    pace: Option<Pace>,
+    read_deadline: Option<ReadDeadline>,
     timer: Option<Pin<Box<Sleep>>>,
     /// Has the claim while the call waits for room for its latest frame.
     waiting: Option<BoxFuture<'static, Claim>>,
@@ -62,7 +62,7 @@ impl Count {
             unfinished,
             unfinished_fields: 0,
             timeout,
-            pace: None,
+            read_deadline: None,
             timer: None,
             waiting: None,
         }
@@ -95,8 +95,9 @@ impl Count {
             // A message has ended in this frame, so the next one has none of the earlier fields.
             self.unfinished_fields = new_fields.min(self.unfinished.bytes());
         }
-        self.pace.take_if(|_| matches!(self.keeps, Keeps::Unfinished { .. }) && self.unfinished.bytes() < at_hand);
-        self.pace.iter_mut().for_each(|pace| pace.on_bytes(data.len()));
+        self.read_deadline
+            .take_if(|_| matches!(self.keeps, Keeps::Unfinished { .. }) && self.unfinished.bytes() < at_hand);
+        self.read_deadline.iter_mut().for_each(|read_deadline| read_deadline.on_bytes(data.len()));
         Ok(())
     }
 
@@ -108,7 +109,7 @@ impl Count {
                 return Poll::Pending;
             }
         }
-        let deadline = self.pace.get_or_insert_with(|| Pace::new(self.timeout)).deadline();
+        let deadline = self.read_deadline.get_or_insert_with(|| ReadDeadline::new(self.timeout)).deadline();
         // The deadline only moves on. So the timer is set again when it rings, and not for each frame.
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
         loop {
@@ -130,7 +131,7 @@ impl Watch for Count {
             let claim = ready!(waiting.poll_unpin(context));
             *self.claim.lock() = claim;
             // The wait was not the client's fault.
-            (self.waiting, self.pace) = (None, None);
+            (self.waiting, self.read_deadline) = (None, None);
         }
         Poll::Ready(())
     }

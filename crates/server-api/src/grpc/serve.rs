@@ -11,7 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use liftbridge_auth::TOKEN_ROOM_BYTES;
 use liftbridge_broker::ConnectionId;
-use liftbridge_gate::{Caller, Gate, Protocol, Visitor};
+use liftbridge_gate::{Caller, Gate, GateSession, Protocol};
 use liftbridge_listener::{CallExecutor, Connection, Hold, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve};
 use liftbridge_pool::ConnectionPermit;
 use liftbridge_proto::api::api_server::ApiServer;
@@ -144,8 +144,8 @@ impl Health {
 
 impl Serve for GrpcServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (visitor, valve) = (connection.visit(&self.gate, Protocol::Grpc), connection.valve());
-        let memory = ConnectionMemory::new(visitor.clone());
+        let (gate_session, throttle) = (connection.visit(&self.gate, Protocol::Grpc), connection.throttle());
+        let memory = ConnectionMemory::new(gate_session.clone());
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
         // Dropped when the connection ends.
         let open = Arc::new(());
@@ -157,7 +157,7 @@ impl Serve for GrpcServer {
             if request.uri().authority().is_some_and(|dialed| self.alternate_addresses.contains(dialed)) {
                 request.extensions_mut().insert(self.alternate_addresses.clone());
             }
-            let hold = valve.on_call();
+            let hold = throttle.on_call();
             let call = memory.begin(request).map(|(memory, request)| {
                 // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
                 let arrives = request.uri().path() != PUBLISH_ASYNC_PATH;
@@ -167,7 +167,7 @@ impl Serve for GrpcServer {
                 });
                 let is_flat = flatbuffers::is_asked_for(request.headers());
                 let routes = if is_flat { &self.flatbuffers } else { &self.routes };
-                (Call { visitor: visitor.clone(), routes: routes.clone(), memory }, request)
+                (Call { gate_session: gate_session.clone(), routes: routes.clone(), memory }, request)
             });
             // The future is large, and is moved several times on its way into a task.
             Box::pin(async move {
@@ -179,11 +179,11 @@ impl Serve for GrpcServer {
             })
         });
         let calls = TaskTracker::new();
-        let (socket, flusher) = Socket::new(connection, valve.clone());
-        let mut builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, visitor.place()));
+        let (socket, flusher) = Socket::new(connection, throttle.clone());
+        let mut builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, gate_session.place()));
         builder.http2().max_header_list_size(TOKEN_ROOM_BYTES.try_into().unwrap_or(u32::MAX));
         let served = builder.serve_connection(TokioIo::new(socket), service);
-        if let Err(error) = flusher.run(lifetime.until_dismissed(&visitor, &valve, served, &calls)).await {
+        if let Err(error) = flusher.run(lifetime.until_dismissed(&gate_session, &throttle, served, &calls)).await {
             // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, "connection broke");
         }
@@ -192,29 +192,29 @@ impl Serve for GrpcServer {
 
 /// A call that has its memory.
 struct Call {
-    visitor: Visitor,
+    gate_session: GateSession,
     routes: Routes,
     memory: CallMemory,
 }
 
 impl Call {
     async fn answer(self, request: Request<Body>, hold: Hold) -> Result<Response<Body>, Infallible> {
-        let (Self { visitor, routes, memory }, (mut head, body)) = (self, request.into_parts());
+        let (Self { gate_session, routes, memory }, (mut head, body)) = (self, request.into_parts());
         // A stranger's messages would pile up while its password is checked. A user's other calls must go on meanwhile.
-        let hold = visitor.place().is_some_and(ConnectionPermit::is_stranger).then_some(hold);
-        let caller = log_in(&visitor, head.uri.path(), &head.headers).await;
+        let hold = gate_session.place().is_some_and(ConnectionPermit::is_stranger).then_some(hold);
+        let caller = log_in(&gate_session, head.uri.path(), &head.headers).await;
         drop(hold);
         if head.uri.path() == HEALTH_WATCH_PATH {
-            visitor.place().inspect(|place| place.lift_deadline());
+            gate_session.place().inspect(|place| place.lift_deadline());
         }
-        let handed_over = |caller: Caller| memory.hand_over(&visitor, &caller).map(|()| caller);
+        let handed_over = |caller: Caller| memory.hand_over(&gate_session, &caller).map(|()| caller);
         match caller.and_then(|caller| caller.map(handed_over).transpose()) {
             Ok(Some(caller)) => drop(head.extensions.insert(caller)),
-            Ok(None) => drop(head.extensions.insert(visitor.clone())),
+            Ok(None) => drop(head.extensions.insert(gate_session.clone())),
             Err(refusal) => return Ok(status::refused(refusal).into_http()),
         }
         let response = routes.oneshot(Request::from_parts(head, body)).await?;
-        Ok(memory.answer(&visitor, blame_the_client_for_oversize(response)))
+        Ok(memory.answer(&gate_session, blame_the_client_for_oversize(response)))
     }
 }
 

@@ -10,7 +10,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use liftbridge_listener::ValveHandle;
+use liftbridge_listener::ThrottleHandle;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -21,7 +21,7 @@ use joined_frames::FrameJoiner;
 pub(super) struct Socket<C> {
     connection: Arc<Mutex<GatheredWrites<C>>>,
     joiner: FrameJoiner,
-    valve: ValveHandle,
+    throttle: ThrottleHandle,
 }
 
 /// Sends what a [`Socket`] has gathered.
@@ -29,9 +29,9 @@ pub(super) struct Flusher<C>(Arc<Mutex<GatheredWrites<C>>>);
 
 impl<C> Socket<C> {
     /// The socket of a connection from which nothing was read yet.
-    pub(super) fn new(connection: C, valve: ValveHandle) -> (Self, Flusher<C>) {
+    pub(super) fn new(connection: C, throttle: ThrottleHandle) -> (Self, Flusher<C>) {
         let connection = Arc::new(Mutex::new(GatheredWrites::new(connection)));
-        (Self { connection: Arc::clone(&connection), joiner: FrameJoiner::new(), valve }, Flusher(connection))
+        (Self { connection: Arc::clone(&connection), joiner: FrameJoiner::new(), throttle }, Flusher(connection))
     }
 }
 
@@ -55,7 +55,7 @@ impl<C: AsyncRead + Unpin> AsyncRead for Socket<C> {
         ready!(Pin::new(this.connection.lock().connection()).poll_read(context, buffer))?;
         let joined = this.joiner.join(buffer.filled_mut().get_mut(before..).unwrap_or_default());
         buffer.set_filled(before + joined);
-        this.valve.on_calls_read(std::mem::take(&mut this.joiner.begun_calls));
+        this.throttle.on_calls_read(std::mem::take(&mut this.joiner.begun_calls));
         Poll::Ready(Ok(()))
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     async fn every_byte_arrives_in_order_while_the_writer_waits() {
         for room in [100, 20_000, 1 << 20] {
             let (near, mut far) = tokio::io::duplex(room);
-            let (mut socket, flusher) = Socket::new(near, ValveHandle::default());
+            let (mut socket, flusher) = Socket::new(near, ThrottleHandle::default());
             let sizes = [9, 16_393, 16_393, 13, 70_000].into_iter().chain([16_393; 20]);
             let pieces: Vec<Vec<u8>> = sizes.zip(0..).map(|(size, byte)| vec![byte; size]).collect();
             let sent = pieces.concat();
@@ -117,12 +117,12 @@ mod tests {
     #[tokio::test]
     async fn gathered_bytes_are_sent_before_the_end_and_their_failure_is_reported() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
-        let (mut socket, _flusher) = Socket::new(near, ValveHandle::default());
+        let (mut socket, _flusher) = Socket::new(near, ThrottleHandle::default());
         socket.write_all(&[1; 16_393]).await.unwrap();
         socket.shutdown().await.unwrap();
         assert_eq!(far.read_to_end(&mut Vec::new()).await.unwrap(), 16_393);
 
-        let (mut socket, flusher) = Socket::new(tokio::io::duplex(1 << 20).0, ValveHandle::default());
+        let (mut socket, flusher) = Socket::new(tokio::io::duplex(1 << 20).0, ThrottleHandle::default());
         let failed = flusher.run(async {
             socket.write_all(&[1; 16_393]).await?;
             tokio::task::yield_now().await;

@@ -11,8 +11,8 @@ use liftbridge_broker::{Broker, PeerFrames};
 use liftbridge_gate::Gate;
 use liftbridge_listener::Tls;
 use liftbridge_nats::{
-    AdvertisedAddress, AtomicBatches, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls, Intake,
-    NatsAudience, SubjectIntake,
+    AdvertisedAddress, AtomicBatches, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls,
+    MessageSink, NatsSubscribers, SubjectSink,
 };
 use tracing::warn;
 
@@ -76,16 +76,16 @@ impl NatsEndpoint {
     /// receive the messages that are published through the API.
     pub(super) fn serve(&mut self, broker: &Broker, namespace: &str, peers: Option<&PeerListener>) {
         let network = self.endpoint.network();
-        broker.publishing().attach(Arc::new(NatsAudience::new(Arc::clone(&network))));
+        broker.publishing().attach(Arc::new(NatsSubscribers::new(Arc::clone(&network))));
         let peer_address = peers.map(PeerListener::advertised);
         let attached_servers = Arc::new(AttachedServers::new(broker, Arc::clone(&network), namespace, peer_address));
         let (id, cluster_id, broker) = (broker.id().clone(), broker.cluster_id(), broker.clone());
         let batches = Arc::new(AtomicBatches::default());
-        let intake = move || -> Box<dyn Intake> {
+        let sink = move || -> Box<dyn MessageSink> {
             let (broker, network) = (broker.clone(), Arc::clone(&network));
-            Box::new(SubjectIntake::new(broker, network, Arc::clone(&attached_servers), Arc::clone(&batches)))
+            Box::new(SubjectSink::new(broker, network, Arc::clone(&attached_servers), Arc::clone(&batches)))
         };
-        self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(intake));
+        self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(sink));
     }
 
     /// Reads the users and the certificates again. `None` if the endpoint has no file. If there is any error,

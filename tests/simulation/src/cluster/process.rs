@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_broker::{BrokerConfig, Probe, Shutdown, is_removal};
-use liftbridge_gate::{Arrival, Gate, Protocol, Transport};
+use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
 use liftbridge_kafka::KafkaListener;
 use liftbridge_links::port::Dialer;
 use liftbridge_links::{Links, LinksConfig};
@@ -279,8 +279,8 @@ impl Parts {
         let unanswered = Arc::new(());
         let starting = async {
             start.finish().await.map_err(|error| error.to_string())?;
-            let visitor = gate.visit(Arrival { protocol: Protocol::Grpc, transport: Transport::Local });
-            let caller = visitor.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
+            let gate_session = gate.visit(ConnectionInfo { protocol: Protocol::Grpc, transport: Transport::Local });
+            let caller = gate_session.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
             let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
             kafka.serve(&broker, gate.clone()).await;
             let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());

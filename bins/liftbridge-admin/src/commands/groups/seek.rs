@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use liftbridge_client::{Client, Offset, PartitionId, PartitionName, Start, Stop, Subscribe, SubscribeError};
 use serde::Serialize;
 
-use super::{GroupArguments, Meant, log_of};
+use super::{GroupArguments, ResolvedGroup, log_of};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, note, table};
@@ -62,53 +62,53 @@ struct Move {
 
 pub(super) async fn run(arguments: &SeekArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let SeekArguments { positions, to } = arguments;
-    let (meant, mut moves) = (positions.check(client).await?, Vec::new());
-    if let (Meant::Kafka(_), Start::Time(_)) = (&meant, to) {
+    let (resolved, mut moves) = (positions.check(client).await?, Vec::new());
+    if let (ResolvedGroup::Kafka(_), Start::Time(_)) = (&resolved, to) {
         note!("note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times");
     }
     for name in positions.partitions(client).await? {
-        let from = positions.find(&meant, &name, client).await?;
+        let from = positions.find(&resolved, &name, client).await?;
         let mut to = positions.resolve(client, &name, from, *to).await?;
         // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
-        if matches!(meant, Meant::Kafka(_)) {
+        if matches!(resolved, ResolvedGroup::Kafka(_)) {
             to = to.max(log_of(client, &name).await?.offsets.log_start);
         }
         moves.push(Move { name, from, to: Some(to) });
     }
-    positions.carry_out(&meant, moves, client, output).await
+    positions.carry_out(&resolved, moves, client, output).await
 }
 
 pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let DeleteArguments { positions } = arguments;
-    let (meant, mut moves) = (positions.check(client).await?, Vec::new());
+    let (resolved, mut moves) = (positions.check(client).await?, Vec::new());
     // Positions can remain after their stream was deleted.
-    for name in positions.places(&meant, client).await? {
+    for name in positions.places(&resolved, client).await? {
         if positions.partition.is_none_or(|it| it == name.partition) && positions.streams.contains(&name.stream) {
-            moves.push(Move { from: positions.find(&meant, &name, client).await?, name, to: None });
+            moves.push(Move { from: positions.find(&resolved, &name, client).await?, name, to: None });
         }
     }
     if moves.is_empty() {
         return Err(Failure::NoPositions { group: positions.named.group.clone() });
     }
-    positions.carry_out(&meant, moves, client, output).await
+    positions.carry_out(&resolved, moves, client, output).await
 }
 
 impl PositionArguments {
     /// Finds the group. Refuses one with members, because they would not notice a change. If the user named no stream,
     /// the error has the possible ones. So a user cannot change the positions in all streams by mistake.
-    async fn check(&self, client: &Client) -> Result<Meant, Failure> {
-        let (group, meant) = (&self.named.group, self.named.meant(client).await?);
-        let count = match &meant {
-            Meant::Own => client.describe_group(group).await?.map(|(it, _)| it.member_count),
-            Meant::Kafka(found) => found.as_ref().map(|it| it.member_count),
+    async fn check(&self, client: &Client) -> Result<ResolvedGroup, Failure> {
+        let (group, resolved) = (&self.named.group, self.named.resolve(client).await?);
+        let count = match &resolved {
+            ResolvedGroup::Own => client.describe_group(group).await?.map(|(it, _)| it.member_count),
+            ResolvedGroup::Kafka(found) => found.as_ref().map(|it| it.member_count),
         };
         if let Some(count) = count.filter(|count| *count > 0) {
             return Err(Failure::GroupHasMembers { group: group.clone(), count });
         }
         if !self.streams.is_empty() {
-            return Ok(meant);
+            return Ok(resolved);
         }
-        let streams: BTreeSet<String> = self.places(&meant, client).await?.into_iter().map(|it| it.stream).collect();
+        let streams: BTreeSet<String> = self.places(&resolved, client).await?.into_iter().map(|it| it.stream).collect();
         let where_it_is = match streams.is_empty() {
             true => "no positions".to_owned(),
             false => format!("positions in {}", Vec::from_iter(streams).join(", ")),
@@ -131,18 +131,25 @@ impl PositionArguments {
     }
 
     /// The partitions in which the group has a position.
-    async fn places(&self, meant: &Meant, client: &Client) -> Result<Vec<PartitionName>, Failure> {
-        Ok(match meant {
-            Meant::Own => client.list_group_positions(&self.named.group).await?,
-            Meant::Kafka(found) => found.iter().flat_map(|it| &it.offsets).map(|(name, _)| name.clone()).collect(),
+    async fn places(&self, resolved: &ResolvedGroup, client: &Client) -> Result<Vec<PartitionName>, Failure> {
+        Ok(match resolved {
+            ResolvedGroup::Own => client.list_group_positions(&self.named.group).await?,
+            ResolvedGroup::Kafka(found) => {
+                found.iter().flat_map(|it| &it.offsets).map(|(name, _)| name.clone()).collect()
+            }
         })
     }
 
     /// The group's position in a partition.
-    async fn find(&self, meant: &Meant, name: &PartitionName, client: &Client) -> Result<Option<Offset>, Failure> {
-        Ok(match meant {
-            Meant::Own => client.fetch_group_position(&self.named.group, &name.stream, name.partition).await?,
-            Meant::Kafka(found) => {
+    async fn find(
+        &self,
+        resolved: &ResolvedGroup,
+        name: &PartitionName,
+        client: &Client,
+    ) -> Result<Option<Offset>, Failure> {
+        Ok(match resolved {
+            ResolvedGroup::Own => client.fetch_group_position(&self.named.group, &name.stream, name.partition).await?,
+            ResolvedGroup::Kafka(found) => {
                 found.iter().flat_map(|it| &it.offsets).find(|(of, _)| of == name).map(|(_, at)| *at)
             }
         })
@@ -208,20 +215,20 @@ impl PositionArguments {
     /// Changes all positions, after the checks have passed for every one of them.
     async fn carry_out(
         &self,
-        meant: &Meant,
+        resolved: &ResolvedGroup,
         moves: Vec<Move>,
         client: &Client,
         output: &mut Output,
     ) -> Result<(), Failure> {
         let group = &self.named.group;
-        match meant {
+        match resolved {
             _ if self.dry_run => {}
-            Meant::Kafka(_) => {
+            ResolvedGroup::Kafka(_) => {
                 client
                     .move_kafka_group(group, &Vec::from_iter(moves.iter().map(|it| (it.name.clone(), it.to))))
                     .await?;
             }
-            Meant::Own => {
+            ResolvedGroup::Own => {
                 for Move { name: PartitionName { stream, partition }, to, .. } in &moves {
                     match to {
                         Some(to) => client.set_group_position(group, stream, *partition, *to).await?,

@@ -6,10 +6,10 @@ mod bursts;
 mod failed_syncs;
 mod full_disk;
 mod groups;
-mod listeners;
 mod moving;
 mod pausing;
 mod reading;
+mod subject_subscribers;
 mod without_majority;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

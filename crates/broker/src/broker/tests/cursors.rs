@@ -464,6 +464,6 @@ async fn clients_cannot_write_cursors_by_publishing_on_their_subject() {
     for partition in &cursors.partitions {
         assert!(broker.node.replicas.subjects.route(partition.subject(), |_| true).is_empty());
     }
-    assert!(broker.publishing().listeners().of(cursors.id).is_empty());
+    assert!(broker.publishing().subject_subscribers().of(cursors.id).is_empty());
     stop(broker).await;
 }

@@ -54,7 +54,7 @@ async fn a_message_on_a_subject_reaches_every_partition_that_listens_there() {
 }
 
 #[tokio::test]
-async fn a_subject_without_listeners_is_not_answered_until_timeout_ends() {
+async fn a_subject_without_subscribers_is_not_answered_until_timeout_ends() {
     let broker = start(&MemoryVolume::new()).await;
     create(&broker, stream("orders")).await;
     let refused = async |subject| publish_to_subject(&broker, subject, "x").await.unwrap_err();
@@ -80,7 +80,7 @@ async fn a_subject_without_listeners_is_not_answered_until_timeout_ends() {
 }
 
 #[tokio::test]
-async fn a_publisher_that_leaves_a_subject_without_listeners_leaves_nothing_behind() {
+async fn a_publisher_that_leaves_a_subject_without_subscribers_leaves_nothing_behind() {
     let broker = start(&MemoryVolume::new()).await;
     let (reply, outcome) = SubjectReply::one();
     let year = Some(Duration::from_hours(24 * 365));

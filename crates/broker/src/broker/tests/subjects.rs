@@ -8,8 +8,8 @@ use liftbridge_partition::PartitionRoute;
 use liftbridge_types::StreamId;
 
 use super::*;
-use crate::audience::{AckInbox, Announced, Audience};
-use crate::publish::{Listener, ListenerPublisher, Listeners, Publisher, SubjectPublisher, Waiting};
+use crate::external_subscribers::{AckInbox, ExternalSubscribers, OutboundMessage};
+use crate::publish::{DirectPublisher, Publisher, SubjectPublisher, SubjectSubscriber, SubjectSubscribers, Waiting};
 use crate::requests::SubjectMessage;
 
 async fn create_on(broker: &Broker, name: &str, subject: &str, group: Option<&str>) {
@@ -122,20 +122,20 @@ async fn messages_on_subjects_wait_for_room_and_neither_resume_nor_reach_a_pause
 }
 
 /// Waits for a change. Returns the streams that may have changed, and their partitions that listen now.
-async fn listening(listeners: &Listeners) -> (Vec<StreamId>, Vec<Listener>) {
-    let changed: Vec<StreamId> = listeners.changed().await.into_iter().collect();
-    let listening = changed.iter().flat_map(|stream| listeners.of(*stream)).collect();
+async fn listening(subscribers: &SubjectSubscribers) -> (Vec<StreamId>, Vec<SubjectSubscriber>) {
+    let changed: Vec<StreamId> = subscribers.changed().await.into_iter().collect();
+    let listening = changed.iter().flat_map(|stream| subscribers.of(*stream)).collect();
     (changed, listening)
 }
 
 #[tokio::test]
-async fn an_observer_of_the_listeners_hears_which_partitions_begin_and_cease_to_listen() {
+async fn an_observer_of_the_subscribers_hears_which_partitions_begin_and_cease_to_listen() {
     let broker = start(&MemoryVolume::new()).await;
     create_on(&broker, "first", "first", None).await;
-    let listeners = broker.publishing().listeners();
-    let (_, first) = listening(&listeners).await;
+    let subscribers = broker.publishing().subject_subscribers();
+    let (_, first) = listening(&subscribers).await;
     assert_eq!(first.len(), 1);
-    let mut publisher = ListenerPublisher::new(broker.clone());
+    let mut publisher = DirectPublisher::new(broker.clone());
     let (reply, outcome) = PublishReply::one();
     assert!(publisher.publish(&first[0], on("first", "value"), || reply).is_none());
     assert!(publisher.hand_over().is_none());
@@ -145,20 +145,20 @@ async fn an_observer_of_the_listeners_hears_which_partitions_begin_and_cease_to_
     assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Err(PublishError::InvalidSubject));
 
     create(&broker, CreateStream { partitions: 2, group: Some("g".to_owned()), ..stream("second") }).await;
-    let (news, second) = listening(&listeners).await;
+    let (news, second) = listening(&subscribers).await;
     let subjects: Vec<&str> = second.iter().map(|one| one.route().partition_subject.as_str()).collect();
     assert_eq!((subjects, second[0].group()), (vec!["second", "second.1"], Some("g")));
-    assert_eq!(listeners.stream("second"), Some(news[0]));
+    assert_eq!(subscribers.stream("second"), Some(news[0]));
     pause(&broker, "second", &[0], false).await.unwrap();
-    let (_, left) = listening(&listeners).await;
-    assert_eq!(left.iter().map(Listener::id).collect::<Vec<_>>(), [second[1].id()]);
+    let (_, left) = listening(&subscribers).await;
+    assert_eq!(left.iter().map(SubjectSubscriber::id).collect::<Vec<_>>(), [second[1].id()]);
     delete(&broker, "second").await.unwrap();
-    assert_eq!(listening(&listeners).await.1.len(), 0);
-    assert!(!listeners.knows(news[0]));
+    assert_eq!(listening(&subscribers).await.1.len(), 0);
+    assert!(!subscribers.knows(news[0]));
     stop(broker).await;
 }
 
-/// An audience that listens on every subject but `unheard`, and the messages that it got.
+/// External subscribers on every subject but `unheard`, and the messages that they got.
 #[derive(Debug, Default)]
 struct Heard(Mutex<Vec<String>>);
 
@@ -168,12 +168,12 @@ impl Heard {
     }
 }
 
-impl Audience for Heard {
+impl ExternalSubscribers for Heard {
     fn is_listening(&self, subject: &Subject) -> bool {
         subject.as_str() != "unheard"
     }
 
-    fn announce(&self, subject: &Subject, message: Announced<'_>) {
+    fn announce(&self, subject: &Subject, message: OutboundMessage<'_>) {
         let text = format!("{subject}: {}", String::from_utf8_lossy(&message.message.value));
         self.0.lock().unwrap().push(text);
     }
@@ -198,7 +198,7 @@ impl Audience for Heard {
 }
 
 #[tokio::test]
-async fn with_an_audience_a_message_for_one_partition_is_heard_by_all_on_its_subject() {
+async fn with_external_subscribers_a_message_for_one_partition_is_heard_by_all_on_its_subject() {
     let broker = start(&MemoryVolume::new()).await;
     create_on(&broker, "one", "w.a", None).await;
     create_on(&broker, "two", "w.*", None).await;
@@ -229,7 +229,7 @@ async fn with_an_audience_a_message_for_one_partition_is_heard_by_all_on_its_sub
     stop(broker).await;
 }
 
-/// Waits for the next three messages that the audience gets, and returns them in alphabetical order.
+/// Waits for the next three messages that the subscribers get, and returns them in alphabetical order.
 async fn told(heard: &Heard) -> Vec<String> {
     let mut told = heard.take();
     let mut looks = tokio::time::interval(Duration::from_millis(2));
@@ -248,7 +248,7 @@ async fn an_inbox_is_told_what_each_partition_has_answered() {
     create_on(&broker, "two", "w.*", None).await;
     let inbox =
         |ack_policy| AckInbox { inbox: "acks".to_owned(), correlation_id: String::new(), subject: None, ack_policy };
-    assert!(broker.publishing().acks_to(inbox(AckPolicy::All)).is_none(), "no audience with inboxes is attached yet");
+    assert!(broker.publishing().acks_to(inbox(AckPolicy::All)).is_none(), "no network with inboxes is attached yet");
     let heard = Arc::new(Heard::default());
     broker.publishing().attach(heard.clone());
 

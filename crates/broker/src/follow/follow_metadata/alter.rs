@@ -32,5 +32,5 @@ pub(super) async fn alter(
     for completion in begun {
         completion.await;
     }
-    replicas.listener_news.tell(altered.id);
+    replicas.subscriber_changes.tell(altered.id);
 }

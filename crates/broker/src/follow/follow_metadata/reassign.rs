@@ -22,7 +22,7 @@ pub(super) async fn reassign(node: &Arc<Node>, reassigned: ReassignedPartitions)
             drop(place(node, &stream, partition, agreed).await);
         }
     }
-    node.replicas.listener_news.tell(stream.id);
+    node.replicas.subscriber_changes.tell(stream.id);
 }
 
 /// Only the leader counts, so that the sum over all servers is right.
@@ -70,7 +70,7 @@ async fn place(
     if let Some(replica) = partition.former_replica() {
         replica.published_state().show_archived(agreed.archived());
         let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
-        partition.note_seats(replica_assignment(agreed));
+        partition.set_replica_assignment(replica_assignment(agreed));
         if partition.leading_replica().is_none() {
             node.group_readers.send_away((stream.id, partition.route().partition));
         } else {
@@ -87,7 +87,7 @@ async fn place(
             Err(error) => tracing::error!(%error, "a replica was not opened"),
         }
     }
-    partition.note_seats(replica_assignment(agreed));
+    partition.set_replica_assignment(replica_assignment(agreed));
     None
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn renew(node: &Arc<Node>, agreed: &Stream) {
         completion.await;
     }
     alter(&node.replicas, &agreed.name, agreed.id, &agreed.overrides).await;
-    node.replicas.listener_news.tell(here.id);
+    node.replicas.subscriber_changes.tell(here.id);
 }
 
 /// A broker has a new incarnation. Replicas that share partitions with it must know which incarnation sends a

@@ -6,13 +6,13 @@ fn subject(text: &str) -> Subject {
     Subject::new(text).unwrap()
 }
 
-/// A table from lines `listener subject [group]`.
+/// A table from lines `subscriber subject [group]`.
 fn table(lines: &[&str]) -> Subjects<String> {
     let subjects = Subjects::new();
     for line in lines {
         let mut words = line.split(' ');
-        let (listener, on) = (words.next().unwrap(), subject(words.next().unwrap()));
-        subjects.attach(Attachment { subject: &on, group: words.next() }, listener.to_owned());
+        let (subscriber, on) = (words.next().unwrap(), subject(words.next().unwrap()));
+        subjects.attach(Attachment { subject: &on, group: words.next() }, subscriber.to_owned());
     }
     subjects
 }
@@ -29,7 +29,7 @@ fn check(lines: &[&str], published: &str, expected: &[&str]) {
 }
 
 #[test]
-fn a_message_reaches_every_listener_whose_subject_matches() {
+fn a_message_reaches_every_subscriber_whose_subject_matches() {
     check(&[], "orders", &[]);
     check(&["a orders", "b orders", "c bills"], "orders", &["a", "b"]);
     check(
@@ -76,7 +76,7 @@ fn members_of_a_group_take_turns_whatever_their_subjects() {
 fn a_member_that_cannot_take_a_message_leaves_it_to_the_group_on_other_subjects() {
     let subjects = table(&["a w.a g", "b w.* g"]);
     for _ in 0..3 {
-        assert_eq!(subjects.route(&subject("w.a"), |listener| listener == "b"), ["b"]);
+        assert_eq!(subjects.route(&subject("w.a"), |subscriber| subscriber == "b"), ["b"]);
     }
 }
 
@@ -84,49 +84,49 @@ fn a_member_that_cannot_take_a_message_leaves_it_to_the_group_on_other_subjects(
 fn a_member_that_cannot_take_a_message_is_passed_over() {
     let subjects = table(&["a orders g", "b orders g", "c orders"]);
     for _ in 0..3 {
-        assert_eq!(subjects.route(&subject("orders"), |listener| listener == "b"), ["b"]);
+        assert_eq!(subjects.route(&subject("orders"), |subscriber| subscriber == "b"), ["b"]);
     }
     assert!(subjects.route(&subject("orders"), |_| false).is_empty());
 }
 
 #[test]
-fn a_listener_that_has_a_message_does_not_get_it_again_and_neither_does_its_group() {
+fn a_subscriber_that_has_a_message_does_not_get_it_again_and_neither_does_its_group() {
     let subjects = table(&["a w.a g", "b w.* g", "c w.a", "d w.a", "e w.> other"]);
-    let check = |listener: &str, group: Option<&str>, expected: &[&str]| {
-        let served = Served { listener: &listener.to_owned(), group };
+    let check = |subscriber: &str, group: Option<&str>, expected: &[&str]| {
+        let served = Served { subscriber: &subscriber.to_owned(), group };
         let mut reached = subjects.route_beside(&subject("w.a"), served, |_| true);
         reached.sort();
-        assert_eq!(reached, expected, "beside {listener}");
+        assert_eq!(reached, expected, "beside {subscriber}");
         assert!(subjects.has_others(&subject("w.a"), served));
     };
     check("a", Some("g"), &["c", "d", "e"]);
     check("b", Some("g"), &["c", "d", "e"]);
     check("c", None, &["a", "d", "e"]);
     let alone = table(&["a w.a g", "b w.a g", "c w.b"]);
-    assert!(!alone.has_others(&subject("w.a"), Served { listener: &"a".to_owned(), group: Some("g") }));
-    assert!(!alone.has_others(&subject("w.b"), Served { listener: &"c".to_owned(), group: None }));
+    assert!(!alone.has_others(&subject("w.a"), Served { subscriber: &"a".to_owned(), group: Some("g") }));
+    assert!(!alone.has_others(&subject("w.b"), Served { subscriber: &"c".to_owned(), group: None }));
 }
 
 #[test]
-fn all_listeners_of_a_subject_without_groups_are_known_until_the_table_changes() {
+fn all_subscribers_of_a_subject_without_groups_are_known_until_the_table_changes() {
     let subjects = table(&["a w.a", "b w.*", "c w.b g"]);
     let version = subjects.version();
-    assert_eq!(subjects.fixed_listeners(&subject("w.a")), Some(vec!["a".to_owned(), "b".to_owned()]));
-    assert_eq!(subjects.fixed_listeners(&subject("w.b")), None);
-    assert_eq!(subjects.fixed_listeners(&subject("x")), Some(vec![]));
+    assert_eq!(subjects.fixed_subscribers(&subject("w.a")), Some(vec!["a".to_owned(), "b".to_owned()]));
+    assert_eq!(subjects.fixed_subscribers(&subject("w.b")), None);
+    assert_eq!(subjects.fixed_subscribers(&subject("x")), Some(vec![]));
     assert_eq!(subjects.version(), version);
     subjects.detach(Attachment { subject: &subject("w.a"), group: None }, &"a".to_owned());
     assert_ne!(subjects.version(), version);
 }
 
 #[test]
-fn a_detached_listener_is_reached_no_more_and_leaves_nothing_behind() {
+fn a_detached_subscriber_is_reached_no_more_and_leaves_nothing_behind() {
     let lines = ["a orders g", "b orders.*.x", "c orders.>", "d orders"];
     let subjects = table(&lines);
     for line in lines {
         let mut words = line.split(' ');
-        let (listener, on) = (words.next().unwrap(), subject(words.next().unwrap()));
-        subjects.detach(Attachment { subject: &on, group: words.next() }, &listener.to_owned());
+        let (subscriber, on) = (words.next().unwrap(), subject(words.next().unwrap()));
+        subjects.detach(Attachment { subject: &on, group: words.next() }, &subscriber.to_owned());
     }
     let routes = subjects.routes.read();
     assert!(routes.literal.is_empty() && routes.wildcard.children.is_empty() && routes.wildcard.below.is_empty());

@@ -30,8 +30,8 @@ fn group(members: &[(&str, u64)]) -> Group {
     }
 }
 
-fn around(group: Option<&Group>) -> Circumstances<'_> {
-    Circumstances { agreed: AGREED, stream: Some(STREAM), group }
+fn context(group: Option<&Group>) -> CursorContext<'_> {
+    CursorContext { agreed: AGREED, stream: Some(STREAM), group }
 }
 
 fn by(id: &str, epoch: u64) -> GroupReader {
@@ -68,16 +68,16 @@ fn commit(
         copy: None,
     };
     let extent = PartitionExtent { log_end: Offset::new(100), given: None };
-    coordinator.set(&set, None, Some(&extent), &around(Some(members)))?;
+    coordinator.set(&set, None, Some(&extent), &context(Some(members)))?;
     store(coordinator);
-    coordinator.find(&name(), None, &around(Some(members)))
+    coordinator.find(&name(), None, &context(Some(members)))
 }
 
 #[test]
 fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if_it_is_refused() {
     let (mut coordinator, members) = (Cursors::new(PartitionId::default()), group(&[("a", 5)]));
     assert_eq!(commit(&mut coordinator, 4, Some(by("a", 5)), &members), Ok(4));
-    let around = around(Some(&members));
+    let context = context(Some(&members));
     for position in [9, 7] {
         let member = Some(by("a", 5));
         let set = SetCursor {
@@ -91,12 +91,12 @@ fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if
             transaction: None,
             copy: None,
         };
-        coordinator.set(&set, None, None, &around).unwrap();
+        coordinator.set(&set, None, None, &context).unwrap();
     }
     assert_eq!(coordinator.effects.records.len(), 1, "a group does not go back");
     assert!(coordinator.is_being_set(&name()));
     assert_eq!(
-        (coordinator.find(&name(), None, &around), coordinator.find(&name(), Some(&by("a", 5)), &around)),
+        (coordinator.find(&name(), None, &context), coordinator.find(&name(), Some(&by("a", 5)), &context)),
         (Ok(4), Ok(9))
     );
     coordinator.effects.records.clear();
@@ -137,15 +137,15 @@ fn a_client_that_knows_more_than_this_broker_is_told_to_wait_and_not_that_it_is_
         transaction: None,
         copy: None,
     };
-    assert_eq!(coordinator.set(&newer, None, None, &around(Some(&members))), Err(behind.clone()));
-    assert_eq!(coordinator.find(&name(), Some(&by("a", 21)), &around(Some(&members))), Err(behind));
+    assert_eq!(coordinator.set(&newer, None, None, &context(Some(&members))), Err(behind.clone()));
+    assert_eq!(coordinator.find(&name(), Some(&by("a", 21)), &context(Some(&members))), Err(behind));
 }
 
 #[test]
 fn a_commit_from_before_the_stream_was_made_anew_does_not_count_in_the_new_one() {
     let mut coordinator = Cursors::new(PartitionId::default());
     let members = group(&[("a", 5)]);
-    let anew = Circumstances { stream: Some(StreamId::new(9)), ..around(Some(&members)) };
+    let anew = CursorContext { stream: Some(StreamId::new(9)), ..context(Some(&members)) };
     let mut commit = |epoch: u64| {
         // The member has the new stream's id, but read the earlier stream.
         let (stream, member) = (anew.stream, Some(by("a", epoch)));
@@ -186,19 +186,19 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
     let late = CursorError::Late { partition: PartitionId::default() };
     for (serial, outcome, expected) in [(2, Outcome::Commit, 9), (2, Outcome::Abort, 5), (3, Outcome::Commit, 5)] {
         let mut coordinator = Cursors::new(PartitionId::default());
-        coordinator.set(&set(&own, 5, None), None, None, &around(None)).unwrap();
-        coordinator.set(&set(&own, 9, None), Some(transaction), None, &around(None)).unwrap();
+        coordinator.set(&set(&own, 5, None), None, None, &context(None)).unwrap();
+        coordinator.set(&set(&own, 9, None), Some(transaction), None, &context(None)).unwrap();
         coordinator.end_transaction(&marker(1, Outcome::Commit));
         store(&mut coordinator);
         assert_eq!(coordinator.open_transactions(), [transaction]);
-        assert_eq!(coordinator.set(&set(&own, 7, None), None, None, &around(None)), Err(late.clone()));
+        assert_eq!(coordinator.set(&set(&own, 7, None), None, None, &context(None)), Err(late.clone()));
         coordinator.end_transaction(&marker(serial, outcome));
-        assert_eq!(coordinator.find(&own, None, &around(None)), Err(late.clone()));
+        assert_eq!(coordinator.find(&own, None, &context(None)), Err(late.clone()));
         store(&mut coordinator);
-        assert_eq!(coordinator.find(&own, None, &around(None)), Ok(expected));
+        assert_eq!(coordinator.find(&own, None, &context(None)), Ok(expected));
 
         let (unassigned, members) = (set(&name(), 9, Some(by("a", 12))), group(&[("a", 5)]));
-        let refused = coordinator.set(&unassigned, Some(transaction), None, &around(Some(&members)));
+        let refused = coordinator.set(&unassigned, Some(transaction), None, &context(Some(&members)));
         assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
     }
 }
@@ -207,7 +207,7 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
 fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed() {
     let mut members = group(&[("a", 5)]);
     members.assignment.insert(StreamName::new("orders").unwrap(), vec![ConsumerId::new("a").unwrap()]);
-    let (mut coordinator, around) = (Cursors::new(PartitionId::default()), around(Some(&members)));
+    let (mut coordinator, context) = (Cursors::new(PartitionId::default()), context(Some(&members)));
     let mut set = |position, first: Option<u64>| {
         let producer = Default::default();
         let transaction = first.map(|first| InTransaction { producer, first_offset: Some(Offset::new(first)) });
@@ -223,7 +223,7 @@ fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed()
             transaction,
             copy: None,
         };
-        coordinator.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &around)
+        coordinator.set(&set, first.map(|_| Transaction { producer, serial: 1 }), None, &context)
     };
     set(5, None).unwrap();
     assert_eq!(set(9, Some(5)), Err(CursorError::GroupStays { group: "g".to_owned() }));
@@ -244,7 +244,7 @@ fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
         transaction: Some(InTransaction { producer, first_offset: None }),
         copy: None,
     };
-    let deleted = Circumstances { stream: None, ..around(Some(&members)) };
+    let deleted = CursorContext { stream: None, ..context(Some(&members)) };
     let refused =
         Cursors::new(PartitionId::default()).set(&set, Some(Transaction { producer, serial: 1 }), None, &deleted);
     assert_eq!(refused, Err(CursorError::GroupStays { group: "g".to_owned() }));
@@ -261,8 +261,8 @@ fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
         let (stream, reset, member, connection_id, owner, transaction) = Default::default();
         let set =
             SetCursor { name: name.clone(), position, stream, reset, member, connection_id, owner, transaction, copy };
-        coordinator.set(&set, None, None, &around(None)).unwrap();
+        coordinator.set(&set, None, None, &context(None)).unwrap();
         store(&mut coordinator);
-        assert_eq!(coordinator.find(&name, None, &around(None)), Ok(kept));
+        assert_eq!(coordinator.find(&name, None, &context(None)), Ok(kept));
     }
 }

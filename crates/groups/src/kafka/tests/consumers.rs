@@ -5,7 +5,7 @@ use liftbridge_kafka_codec::messages::consumer_group_heartbeat::Request;
 use super::*;
 
 /// A heartbeat with all fields, from a member that reads these partitions of the topic `a`.
-pub(super) fn full(id: &str, member_epoch: i32, owns: &[i32]) -> Beat {
+pub(super) fn full(id: &str, member_epoch: i32, owns: &[i32]) -> ConsumerHeartbeat {
     let request = Request {
         group_id: GROUP.to_owned(),
         member_id: id.to_owned(),
@@ -15,7 +15,7 @@ pub(super) fn full(id: &str, member_epoch: i32, owns: &[i32]) -> Beat {
         ..Request::default()
     };
     let owns = Some(owns.iter().map(|&number| Partition { stream_id: 0, number }).collect());
-    Beat {
+    ConsumerHeartbeat {
         request,
         joiner: Joiner { version: 1, ..Joiner::default() },
         owns,
@@ -26,7 +26,7 @@ pub(super) fn full(id: &str, member_epoch: i32, owns: &[i32]) -> Beat {
 
 impl Groups {
     /// The epoch and the numbers of the partitions in the answer.
-    fn hear(&mut self, beat: Beat) -> Result<(i32, Vec<i32>), ErrorCode> {
+    fn hear(&mut self, beat: ConsumerHeartbeat) -> Result<(i32, Vec<i32>), ErrorCode> {
         let heard = self.consumer_heartbeat(&beat, &Topics(2))?;
         Ok((heard.epoch, heard.assigned.iter().flatten().map(|it| it.number).collect()))
     }
@@ -101,7 +101,7 @@ fn an_instance_passes_to_the_next_process_only_after_its_release() {
 fn range_gives_a_member_the_same_numbers_of_each_topic() {
     let mut groups = Groups::new(rules(), 0);
     let mut join = |id, assignor: &str| {
-        let mut beat = Beat { matching: vec!["b".to_owned()], ..full(id, 0, &[]) };
+        let mut beat = ConsumerHeartbeat { matching: vec!["b".to_owned()], ..full(id, 0, &[]) };
         beat.request.server_assignor = Some(assignor.to_owned());
         groups.hear(beat).map(|(_, numbers)| numbers)
     };
@@ -127,7 +127,8 @@ impl Groups {
     /// The stream of each partition that a member gets, if its pattern finds the `visible` ones of these topics.
     fn hear_pattern(&mut self, id: &str, existing: &str, visible: &str) -> Vec<i64> {
         let epoch = self.get(GROUP).and_then(|group| group.consumers.with_id(id)).map_or(0, |member| member.epoch);
-        let mut beat = Beat { matching: visible.chars().map(String::from).collect(), ..full(id, epoch, &[]) };
+        let mut beat =
+            ConsumerHeartbeat { matching: visible.chars().map(String::from).collect(), ..full(id, epoch, &[]) };
         (beat.request.subscribed_topic_names, beat.request.subscribed_topic_regex) = (None, Some(".".to_owned()));
         let heard = self.consumer_heartbeat(&beat, &Only(existing)).unwrap();
         heard.assigned.unwrap().iter().map(|partition| partition.stream_id).collect()

@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use slab::Slab;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::link::error_frame;
+use super::connection::error_frame;
 use crate::context::Api;
 use crate::parameters::{ACK_POLICIES, ack_policy};
 use crate::publish::{encode_message, partition_of_key, publish_of};

@@ -14,7 +14,7 @@ use tracing::debug;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
 use crate::endpoint::neighbours::{Interest, frame};
-use crate::endpoint::router::{Listener, Router, ServerInterest};
+use crate::endpoint::router::{Router, ServerInterest, Subscriber};
 use crate::endpoint::subject_tree::{ListIndex, is_legal};
 use crate::endpoint::terms::CurrentTerms;
 
@@ -23,12 +23,12 @@ pub(crate) struct NeighbourInbox {
     shared: Dispatch,
     dispatcher: Mutex<Dispatcher>,
     terms: Arc<CurrentTerms>,
-    servers: Mutex<BTreeMap<BrokerId, Heard>>,
+    servers: Mutex<BTreeMap<BrokerId, RemoteInterest>>,
 }
 
 /// What one server has sent about its clients.
 #[derive(Default)]
-struct Heard {
+struct RemoteInterest {
     /// Counts how often the server has begun to send its whole interest.
     telling: u64,
     /// The interest of the server, each with the value of `telling` when it was last received.
@@ -101,7 +101,7 @@ impl FrameInbox for NeighbourInbox {
     }
 }
 
-impl Heard {
+impl RemoteInterest {
     fn on_interest(&mut self, from: &BrokerId, told: v1::EndpointInterest, router: &Router) {
         self.telling += u64::from(told.begins);
         let telling = self.telling;
@@ -119,10 +119,10 @@ impl Heard {
                 0 => self.interest.remove(&interest),
                 members => {
                     let (server, Interest { subject, queue }) = (from.clone(), interest.clone());
-                    let listener =
+                    let subscriber =
                         Arc::new(ServerInterest { server, subject, queue, members, place: ListIndex::default() });
-                    router.add(&listener.subject, Listener::Server(Arc::clone(&listener)));
-                    self.interest.insert(interest, (listener, telling))
+                    router.add(&subscriber.subject, Subscriber::Server(Arc::clone(&subscriber)));
+                    self.interest.insert(interest, (subscriber, telling))
                 }
             };
             // Remove the old entry only now, so that the subject is never without one.

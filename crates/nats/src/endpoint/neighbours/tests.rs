@@ -179,9 +179,9 @@ async fn a_server_that_missed_something_is_told_everything_again() {
     subscriber.says("UNSUB 1\r\nSUB new 3\r\n");
     links.are_full.store(false, Ordering::Relaxed);
     let (here, there) = (&endpoints[1].shared.neighbours, &endpoints[0].shared.router);
-    assert!(there.has_listener("gone") && !there.has_listener("new"));
+    assert!(there.has_subscriber("gone") && !there.has_subscriber("new"));
     assert!(tokio::time::timeout(REPEAT_AFTER * 2, here.tell_what_is_missing()).await.is_err(), "it never ends");
-    assert!(!there.has_listener("gone") && there.has_listener("new") && there.has_listener("stays"));
+    assert!(!there.has_subscriber("gone") && there.has_subscriber("new") && there.has_subscriber("stays"));
     publisher.says("PUB new 0\r\n\r\nPUB stays 0\r\n\r\n");
     assert_eq!(subscriber.hears(), "MSG new 3 0\r\n\r\nMSG stays 2 0\r\n\r\n");
 }
@@ -195,13 +195,13 @@ async fn telling_goes_on_where_there_was_no_more_room() {
     on_link(&links, 1, 0, false);
     on_link(&links, 0, 1, false);
     on_link(&links, 0, 1, true);
-    let count = LISTENERS_PER_FRAME * 5;
+    let count = INTERESTS_PER_FRAME * 5;
     (0..count).for_each(|number| assert!(many.says(&format!("SUB s.{number} {number}\r\n"))));
     assert!(other.says("SUB a 1\r\nSUB z 2\r\n"));
     let there = &endpoints[0].shared.router;
     *links.room.lock() = Some(2);
     on_link(&links, 1, 0, true);
-    assert!(there.has_listener("a") && !there.has_listener("z"));
+    assert!(there.has_subscriber("a") && !there.has_subscriber("z"));
     assert!(other.says("UNSUB 1\r\n"), "which the other server does not hear");
     let neighbours = &endpoints[1].shared.neighbours;
     let mut telling = Box::pin(neighbours.tell_what_is_missing());
@@ -212,8 +212,8 @@ async fn telling_goes_on_where_there_was_no_more_room() {
         *links.room.lock() = Some(2);
         assert!(tokio::time::timeout(REPEAT_AFTER, telling.as_mut()).await.is_err(), "it never ends");
     }
-    assert!(there.has_listener("z") && !there.has_listener("a"));
-    assert!((0..count).all(|number| there.has_listener(&format!("s.{number}"))));
+    assert!(there.has_subscriber("z") && !there.has_subscriber("a"));
+    assert!((0..count).all(|number| there.has_subscriber(&format!("s.{number}"))));
 }
 
 #[test]
@@ -224,12 +224,12 @@ fn more_subscriptions_than_fit_one_frame_are_told_as_well() {
     let config = &mut endpoints[0].config;
     Arc::make_mut(config).limits.subscriptions_max = usize::MAX;
     let mut many = endpoints[0].client();
-    let count = LISTENERS_PER_FRAME * 2 + 1;
+    let count = INTERESTS_PER_FRAME * 2 + 1;
     (0..count).for_each(|number| assert!(many.says(&format!("SUB s.{number} {number}\r\n"))));
     subscriber.says("SUB t 1\r\n");
     on_link(&links, 0, 1, true);
     let there = &endpoints[1].shared.router;
-    assert!((0..count).all(|number| there.has_listener(&format!("s.{number}"))) && there.has_listener("t"));
+    assert!((0..count).all(|number| there.has_subscriber(&format!("s.{number}"))) && there.has_subscriber("t"));
 }
 
 #[test]

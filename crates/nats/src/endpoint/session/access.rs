@@ -31,7 +31,7 @@ pub(super) struct Admitted {
 impl Session {
     /// Refuses a connection that is beyond the quota of its address. Returns `false` then.
     pub(crate) fn on_start(&mut self) -> bool {
-        let Some(refusal) = self.visitor.refusal().cloned() else { return true };
+        let Some(refusal) = self.gate_session.refusal().cloned() else { return true };
         self.refuse(translated(refusal));
         false
     }
@@ -46,7 +46,7 @@ impl Session {
     pub(crate) fn on_terms(&mut self, terms: Arc<Terms>) -> bool {
         let was_admitted = self.is_admitted() && !self.is_logging_in;
         let former = std::mem::replace(&mut self.terms, terms);
-        let identity = self.admitted.as_ref().map_or(self.visitor.identity(), |it| it.sender.caller().identity());
+        let identity = self.admitted.as_ref().map_or(self.gate_session.identity(), |it| it.sender.caller().identity());
         match (self.admission_of(identity), &self.admitted) {
             (None, _) if was_admitted => {
                 self.refuse(Refusal::Unauthorized);
@@ -124,15 +124,15 @@ impl Session {
         let authorization = &self.terms.authorization;
         let Some(admission) = authorization.admit(&self.shown) else {
             let reason = "the configuration of the NATS endpoint has no such password or token";
-            self.visitor.record_failed_login(authorization.known_name(&self.shown), reason);
+            self.gate_session.record_failed_login(authorization.known_name(&self.shown), reason);
             return Err(Refusal::Unauthorized);
         };
         let options = connect.options()?;
         if let Some(credentials) = connect.credentials().filter(|_| authorization.is_left_to_gate()) {
-            let visitor = self.visitor.clone();
+            let gate_session = self.gate_session.clone();
             let login = async move {
                 let login =
-                    tokio::time::timeout(LOGIN_TIME_MAX, visitor.caller(Some(&credentials), connect.client_id()));
+                    tokio::time::timeout(LOGIN_TIME_MAX, gate_session.caller(Some(&credentials), connect.client_id()));
                 let caller = login.await.map_or(Err(Refusal::AuthorizationTimeout), |it| it.map_err(translated));
                 Resume::LoggedIn(caller, options)
             };
@@ -140,8 +140,8 @@ impl Session {
             return Ok(Some(Step::Suspend(login.boxed())));
         }
         let own = admission.user.map(|name| Identity::new(Source::Nats, &name));
-        let identity = own.unwrap_or_else(|| self.visitor.identity().clone());
-        self.admit(&self.visitor.caller_as(identity, connect.client_id()).map_err(translated)?)?;
+        let identity = own.unwrap_or_else(|| self.gate_session.identity().clone());
+        self.admit(&self.gate_session.caller_as(identity, connect.client_id()).map_err(translated)?)?;
         self.connected(options);
         Ok(None)
     }
@@ -150,14 +150,14 @@ impl Session {
     #[inline]
     pub(super) fn sender(&mut self) -> Result<&mut Sender, Refusal> {
         if self.admitted.is_none() && self.is_admitted() {
-            self.admit(&self.visitor.caller_as(self.visitor.identity().clone(), None).map_err(translated)?)?;
+            self.admit(&self.gate_session.caller_as(self.gate_session.identity().clone(), None).map_err(translated)?)?;
         }
         self.admitted.as_mut().map(|admitted| &mut admitted.sender).ok_or(Refusal::Unauthorized)
     }
 
     fn admit(&mut self, caller: &Caller) -> Result<(), Refusal> {
         let Some(admission) = self.admission_of(caller.identity()) else {
-            self.visitor.record_failed_login(None, "the NATS endpoint admits no anonymous clients");
+            self.gate_session.record_failed_login(None, "the NATS endpoint admits no anonymous clients");
             return Err(Refusal::Unauthorized);
         };
         if let Some(admitted) = &self.admitted {

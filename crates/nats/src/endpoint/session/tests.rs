@@ -46,7 +46,7 @@ fn a_subscription_ends_after_as_many_messages_as_were_asked_for() {
     subscriber.says("UNSUB 1 3\r\n");
     publisher.says("PUB a 1\r\n2\r\nPUB a 1\r\n3\r\nPUB a 1\r\n4\r\n");
     assert_eq!(subscriber.hears(), "MSG a 1 1\r\n1\r\nMSG a 1 1\r\n2\r\nMSG a 1 1\r\n3\r\n");
-    assert!(!endpoint.shared.router.has_listener("a"), "no subscriber is left");
+    assert!(!endpoint.shared.router.has_subscriber("a"), "no subscriber is left");
     // The client can use the name again.
     subscriber.says("SUB a 1\r\nUNSUB 1 1\r\n");
     publisher.says("PUB a 0\r\n\r\n");
@@ -189,7 +189,7 @@ fn nothing_is_left_of_a_client_that_is_gone() {
     let mut client = endpoint.client();
     client.says("SUB a 1\r\nSUB a.> q 2\r\nSUB * 3\r\n");
     drop(client);
-    assert!(!endpoint.shared.router.has_listener("a") && !endpoint.shared.router.has_listener("a.b"));
+    assert!(!endpoint.shared.router.has_subscriber("a") && !endpoint.shared.router.has_subscriber("a.b"));
 }
 
 #[test]
@@ -397,7 +397,7 @@ async fn closing_gives_way_to_other_tasks_and_leaves_no_subscription_if_it_is_cu
     }
     let mut closing = Box::pin(subscriber.session.close());
     assert!(closing.as_mut().now_or_never().is_none());
-    assert!(endpoint.shared.router.has_listener("a"));
+    assert!(endpoint.shared.router.has_subscriber("a"));
     drop(closing);
-    assert!(!endpoint.shared.router.has_listener("a"));
+    assert!(!endpoint.shared.router.has_subscriber("a"));
 }

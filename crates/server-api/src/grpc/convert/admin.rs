@@ -62,7 +62,7 @@ pub(crate) fn move_replicas(wire: v1::MoveReplicasRequest) -> Result<MoveReplica
         Change::Undrain(id) => ReplicaChange::OfServer { id, drained: false },
         Change::Rebalance(_) => ReplicaChange::OfAll,
     };
-    Ok(MoveReplicas { change, is_trial: wire.trial })
+    Ok(MoveReplicas { change, is_dry_run: wire.trial })
 }
 
 /// The wire form of a moved partition.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Probe};
-use liftbridge_gate::{Caller, Gate, Governed};
+use liftbridge_gate::{Caller, Gate, NeedsRights};
 use liftbridge_kafka::KafkaListener;
 use liftbridge_links::Links;
 use liftbridge_metadata_raft::Command;
@@ -31,7 +31,7 @@ pub(in crate::cluster) struct Client {
 }
 
 impl Client {
-    pub(in crate::cluster) fn admit<T: Governed>(&self, request: T) -> Authorized<T> {
+    pub(in crate::cluster) fn admit<T: NeedsRights>(&self, request: T) -> Authorized<T> {
         self.caller.admit(request).expect("a local client passes every rule")
     }
 

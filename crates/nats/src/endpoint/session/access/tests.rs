@@ -131,7 +131,7 @@ async fn a_subscription_gets_no_message_after_it_has_lost_its_right() {
     subscriber.session.until_rules_change().await;
     assert!(subscriber.session.on_rules());
     assert_eq!(subscriber.hears(), refused("Subscription to \"a.*\" using queue \"q\""));
-    assert!(!endpoint.shared.router.has_listener("a.x") && endpoint.shared.router.has_listener("b"));
+    assert!(!endpoint.shared.router.has_subscriber("a.x") && endpoint.shared.router.has_subscriber("b"));
 }
 
 #[tokio::test]

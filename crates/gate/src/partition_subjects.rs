@@ -9,14 +9,14 @@ use liftbridge_broker::{AgreedStream, PARTITIONS_PER_STREAM_MAX};
 
 /// Partitions of one stream that take messages from their subjects.
 #[derive(Clone, Debug)]
-pub struct Listening<'a> {
+pub struct PartitionSubjects<'a> {
     pub(crate) stream: &'a str,
     /// The stream's subject. It may have wildcards.
     pub(crate) subject: &'a str,
     pub(crate) partitions: Range<u32>,
 }
 
-impl<'a> Listening<'a> {
+impl<'a> PartitionSubjects<'a> {
     pub(crate) fn new(stream: &'a str, subject: &'a str, partitions: Range<u32>) -> Self {
         Self { stream, subject, partitions: partitions.start..partitions.end.min(PARTITIONS_PER_STREAM_MAX) }
     }
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_range_of_partitions_meets_a_pattern_as_each_of_them_does() {
         for subject in ["a", "*", "a.1", "a.*", "a.>"] {
-            let listening = Listening::new("s", subject, 2..5);
+            let listening = PartitionSubjects::new("s", subject, 2..5);
             for pattern in subjects(&["a", "1", "3", "03", "5", "*", ">"]) {
                 let each = (2..5).filter(|it| common(&listening.subject_of(*it), &pattern).is_some());
                 assert!(listening.further_on(&pattern).eq(each), "{subject} {pattern}");

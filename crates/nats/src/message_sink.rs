@@ -33,7 +33,7 @@ pub enum Forbidden {
 pub type Waiting = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Takes the messages of one connection. They are stored in the order in which they were taken.
-pub trait Intake: Send {
+pub trait MessageSink: Send {
     /// Whether a partition stores messages on `subject`. Then requests on this subject count as having a responder.
     fn reaches(&mut self, subject: &str) -> bool;
 

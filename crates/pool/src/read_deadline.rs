@@ -30,12 +30,12 @@ impl TooSlow {
 /// Follows the bytes of one request. A slow link gets all the time that it needs, but a client cannot keep a request
 /// open by sending a byte now and then.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct ReadDeadline {
     timeout: Duration,
     deadline: Instant,
 }
 
-impl Pace {
+impl ReadDeadline {
     /// A request that begins now.
     pub fn new(timeout: Duration) -> Self {
         Self { timeout, deadline: Instant::now() + timeout }
@@ -59,11 +59,11 @@ mod tests {
 
     /// For how many seconds, up to an hour, a request lives that begins with 1 MB and goes on at this rate.
     async fn lifetime(bytes_per_second: usize) -> u64 {
-        let (mut pace, began) = (Pace::new(Duration::from_secs(60)), Instant::now());
-        pace.on_bytes(1_000_000);
-        while Instant::now() < pace.deadline() && began.elapsed() < Duration::from_hours(1) {
+        let (mut read_deadline, began) = (ReadDeadline::new(Duration::from_secs(60)), Instant::now());
+        read_deadline.on_bytes(1_000_000);
+        while Instant::now() < read_deadline.deadline() && began.elapsed() < Duration::from_hours(1) {
             tokio::time::advance(Duration::from_secs(1)).await;
-            pace.on_bytes(bytes_per_second);
+            read_deadline.on_bytes(bytes_per_second);
         }
         began.elapsed().as_secs()
     }

@@ -31,7 +31,7 @@ pub enum Transport<'a> {
 
 /// A new connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Arrival<'a> {
+pub struct ConnectionInfo<'a> {
     /// Its protocol.
     pub protocol: Protocol,
     /// How its client is connected.

@@ -45,11 +45,11 @@ const ADDITIONS: &[Addition] = &[
 
 /// What is offered at one feature level.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Offer {
+pub(crate) struct SupportedApis {
     pub(crate) level: u32,
 }
 
-impl Offer {
+impl SupportedApis {
     pub(crate) fn of(broker: &Broker) -> Self {
         Self { level: broker.kafka().feature_level() }
     }
@@ -85,13 +85,13 @@ mod tests {
     #[test]
     fn a_request_is_offered_from_its_level_on() {
         let missing = |level| {
-            Vec::from_iter(APIS.iter().filter(|api| Offer { level }.versions(api).is_none()).map(|api| api.key))
+            Vec::from_iter(APIS.iter().filter(|api| SupportedApis { level }.versions(api).is_none()).map(|api| api.key))
         };
         let added =
             |level: u32| Vec::from_iter(missing(level - 1).into_iter().filter(|it| !missing(level).contains(it)));
         let expected = [vec![24, 25, 26, 28, 61, 65, 66], vec![68, 69], vec![76, 77, 78, 79, 90, 91, 92]];
         assert_eq!(([11, 12, 13].map(added), missing(13)), (expected, vec![]));
-        let produce = |level| Offer { level }.versions(&m::produce::Request::API);
+        let produce = |level| SupportedApis { level }.versions(&m::produce::Request::API);
         assert_eq!([10, 11].map(produce), [Some(3..=11), Some(3..=13)]);
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Answered {
 
 /// The lines that wait to be sent to a server, and the PINGs it has answered.
 #[derive(Debug, Default)]
-pub(super) struct Talk {
+pub(super) struct CommandBuffer {
     words: BytesMut,
     is_unflushed: bool,
     pings: u64,
@@ -55,7 +55,7 @@ pub(super) struct Talk {
     unheard_ticks: u32,
 }
 
-impl Talk {
+impl CommandBuffer {
     /// Makes a subscription with this line. A PING follows it, because an error does not say which operation it
     /// belongs to.
     pub(super) fn subscribe(&mut self, line: &str, subscription: u64) {
@@ -147,18 +147,18 @@ mod tests {
 
     #[test]
     fn a_refusal_is_about_the_subscription_that_is_answered_next() {
-        let mut talk = Talk::default();
-        assert!(!talk.on_refusal("not requested"));
-        talk.on_tick().unwrap();
+        let mut commands = CommandBuffer::default();
+        assert!(!commands.on_refusal("not requested"));
+        commands.on_tick().unwrap();
         for subscription in [7, 8, 9] {
-            talk.subscribe("SUB a\r\n", subscription);
+            commands.subscribe("SUB a\r\n", subscription);
         }
-        talk.ask();
-        assert_eq!(talk.on_pong(), None, "the answer to the tick");
-        assert_eq!(talk.on_pong(), Some(Answered { subscription: 7, refusal: None }));
-        assert!(talk.on_refusal("no") && !talk.on_refusal("no to something else") && !talk.is_confirmed());
-        assert_eq!(talk.on_pong(), Some(Answered { subscription: 8, refusal: Some("no".to_owned()) }));
-        assert_eq!(talk.on_pong(), Some(Answered { subscription: 9, refusal: None }));
-        assert_eq!((talk.on_pong(), talk.is_confirmed(), talk.is_confirmed()), (None, true, false));
+        commands.ask();
+        assert_eq!(commands.on_pong(), None, "the answer to the tick");
+        assert_eq!(commands.on_pong(), Some(Answered { subscription: 7, refusal: None }));
+        assert!(commands.on_refusal("no") && !commands.on_refusal("no to something else") && !commands.is_confirmed());
+        assert_eq!(commands.on_pong(), Some(Answered { subscription: 8, refusal: Some("no".to_owned()) }));
+        assert_eq!(commands.on_pong(), Some(Answered { subscription: 9, refusal: None }));
+        assert_eq!((commands.on_pong(), commands.is_confirmed(), commands.is_confirmed()), (None, true, false));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, SinkExt as _};
-use liftbridge_listener::{Backlog, FAREWELL_TIME_MAX, ValveHandle};
+use liftbridge_listener::{Backlog, FAREWELL_TIME_MAX, ThrottleHandle};
 use liftbridge_pool::{Claim, Full};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -95,16 +95,16 @@ pub(super) fn error_frame(id: Option<&RawValue>, refusal: &Refusal) -> Vec<u8> {
     serde_json::to_vec(&Frame::Error { id, code: refusal.code, message: &refusal.error, stored }).unwrap_or_default()
 }
 
-/// The refusal with which the valve has ended the reading, if that is the cause of an error.
+/// The refusal with which the throttle has ended the reading, if that is the cause of an error.
 fn lack_of_room(error: &axum::Error) -> Option<Full> {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref().copied())
 }
 
 /// One open WebSocket.
-pub(super) struct Link {
+pub(super) struct SocketConnection {
     socket: WebSocket,
-    valve: ValveHandle,
+    throttle: ThrottleHandle,
     /// Whether the page has shown since the last ping that it is there.
     is_alive: bool,
     backlog: Backlog,
@@ -112,14 +112,14 @@ pub(super) struct Link {
     ping_arrival: Instant,
 }
 
-impl Link {
-    pub(super) fn new(socket: WebSocket, valve: ValveHandle) -> Self {
-        Self { socket, valve, is_alive: true, backlog: Backlog::default(), ping_arrival: Instant::now() }
+impl SocketConnection {
+    pub(super) fn new(socket: WebSocket, throttle: ThrottleHandle) -> Self {
+        Self { socket, throttle, is_alive: true, backlog: Backlog::default(), ping_arrival: Instant::now() }
     }
 
     /// Counts the frames of the page in this claim while they arrive.
     pub(super) fn count_frames(&mut self, claim: Claim) {
-        self.valve.count_messages(claim);
+        self.throttle.count_messages(claim);
     }
 
     /// The next frame. Cancel safe.
@@ -134,7 +134,7 @@ impl Link {
                 Err(Close { code: UNSUPPORTED_DATA, refusal: Some(refusal) })
             }
             Some(Ok(frame @ Message::Text(_))) => {
-                self.valve.on_message();
+                self.throttle.on_message();
                 Ok(frame)
             }
             Some(Ok(frame)) => Ok(frame),

@@ -5,13 +5,13 @@ use crate::endpoint::config::EndpointTls;
 
 /// What clients need to be admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Demands {
+pub(crate) struct LoginRequirements {
     secret: bool,
     tls: bool,
     certificate: bool,
 }
 
-impl Demands {
+impl LoginRequirements {
     /// The demands of these settings.
     pub(crate) fn of(authorization: &Authorization, tls: Option<&EndpointTls>) -> Self {
         let certificate = tls.is_some_and(|tls| tls.asks_clients);
@@ -35,9 +35,9 @@ mod tests {
 
     #[test]
     fn demands_that_clients_no_longer_have_to_meet_are_named() {
-        let [open, closed] = [false, true].map(|asks| Demands { secret: asks, tls: asks, certificate: asks });
+        let [open, closed] = [false, true].map(|asks| LoginRequirements { secret: asks, tls: asks, certificate: asks });
         assert_eq!(closed.dropped(open), ["a password or token", "TLS", "a certificate"]);
-        assert_eq!(closed.dropped(Demands { secret: false, ..closed }), ["a password or token"]);
+        assert_eq!(closed.dropped(LoginRequirements { secret: false, ..closed }), ["a password or token"]);
         assert!(open.dropped(closed).is_empty() && closed.dropped(closed).is_empty());
     }
 }

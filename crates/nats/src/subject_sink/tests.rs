@@ -9,31 +9,31 @@ use liftbridge_types::Subject;
 use prost::Message as _;
 
 use super::*;
-use crate::audience::NatsAudience;
 use crate::envelope::{self, EnvelopeKind};
+use crate::external_subscribers::NatsSubscribers;
 use crate::testing::{Sent, allowing, broker_with_orders, change, open_gate, sender};
 use crate::{Permissions, SubjectRules};
 
 /// A broker with a stream `orders` on `orders.*`, and the network that gets its acknowledgements.
-async fn orders() -> (Broker, Arc<Sent>, SubjectIntake) {
+async fn orders() -> (Broker, Arc<Sent>, SubjectSink) {
     let broker = broker_with_orders(1024 * 1024).await;
     let network = Arc::new(Sent::default());
     let attached_servers = AttachedServers::new(&broker, network.clone(), "ns", Some("here:1".to_owned()));
-    let intake = SubjectIntake::new(broker.clone(), network.clone(), Arc::new(attached_servers), Arc::default());
-    (broker, network, intake)
+    let sink = SubjectSink::new(broker.clone(), network.clone(), Arc::new(attached_servers), Arc::default());
+    (broker, network, sink)
 }
 
 async fn stop(broker: Broker) {
     broker.shutdown(Shutdown::Graceful(Duration::from_secs(60))).await;
 }
 
-async fn take(intake: &mut SubjectIntake, reply: Option<&str>, headers: Option<&'static str>, payload: Bytes) {
+async fn take(sink: &mut SubjectSink, reply: Option<&str>, headers: Option<&'static str>, payload: Bytes) {
     let headers = headers.map(|block| Bytes::from_static(block.as_bytes()));
     let published = Published { subject: "orders.eu", reply, headers, payload };
-    let waiting = intake
+    let waiting = sink
         .take(&mut sender(&open_gate(), Permissions::default()), published)
         .expect("a sender without rules may do everything");
-    for waiting in [waiting, intake.hand_over()].into_iter().flatten() {
+    for waiting in [waiting, sink.hand_over()].into_iter().flatten() {
         waiting.await;
     }
 }
@@ -72,8 +72,8 @@ async fn stored(broker: &Broker) -> Vec<Record> {
 
 #[tokio::test]
 async fn a_plain_message_is_stored_with_its_headers_and_answered_when_it_asks_for_that() {
-    let (broker, network, mut intake) = orders().await;
-    take(&mut intake, Some("inbox"), Some("NATS/1.0\r\nB: 2\r\nLiftbridge-Ack: all\r\n\r\n"), "value".into()).await;
+    let (broker, network, mut sink) = orders().await;
+    take(&mut sink, Some("inbox"), Some("NATS/1.0\r\nB: 2\r\nLiftbridge-Ack: all\r\n\r\n"), "value".into()).await;
     let (inbox, ack) = answered(&network).await;
     let ack: serde_json::Value = serde_json::from_slice(&ack).unwrap();
     assert_eq!((&*inbox, &ack["stream"], &ack["offset"]), ("inbox", &"orders".into(), &0.into()));
@@ -82,8 +82,8 @@ async fn a_plain_message_is_stored_with_its_headers_and_answered_when_it_asks_fo
     assert_eq!(headers, [(&b"B"[..], &b"2"[..]), (b"subject", b"orders.eu"), (b"reply", b"inbox")]);
     assert_eq!(record.value, "value");
 
-    take(&mut intake, Some("inbox"), None, "unasked".into()).await;
-    take(&mut intake, Some("inbox"), Some("NATS/1.0\r\nLiftbridge-Ack: maybe\r\n\r\n"), "lost".into()).await;
+    take(&mut sink, Some("inbox"), None, "unasked".into()).await;
+    take(&mut sink, Some("inbox"), Some("NATS/1.0\r\nLiftbridge-Ack: maybe\r\n\r\n"), "lost".into()).await;
     let (_, refusal) = answered(&network).await;
     assert!(String::from_utf8_lossy(&refusal).contains("`all` or `leader`"), "{refusal:?}");
     let mut looks = tokio::time::interval(Duration::from_millis(2));
@@ -96,7 +96,7 @@ async fn a_plain_message_is_stored_with_its_headers_and_answered_when_it_asks_fo
 
 #[tokio::test]
 async fn an_enveloped_message_is_acked_to_its_inbox() {
-    let (broker, network, mut intake) = orders().await;
+    let (broker, network, mut sink) = orders().await;
     let enveloped = api::Message {
         key: "k".into(),
         value: "v".into(),
@@ -105,7 +105,7 @@ async fn an_enveloped_message_is_acked_to_its_inbox() {
         ack_policy: api::AckPolicy::All.into(),
         ..api::Message::default()
     };
-    take(&mut intake, None, None, envelope::encode(EnvelopeKind::Publish, &enveloped)).await;
+    take(&mut sink, None, None, envelope::encode(EnvelopeKind::Publish, &enveloped)).await;
     let (inbox, ack) = answered(&network).await;
     let ack = api::Ack::decode(envelope::open(EnvelopeKind::Ack, &ack).unwrap()).unwrap();
     assert_eq!((&*inbox, &*ack.correlation_id, &*ack.msg_subject), ("acks", "c", "orders.eu"));
@@ -117,7 +117,7 @@ async fn an_enveloped_message_is_acked_to_its_inbox() {
 
 #[tokio::test]
 async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
-    let (broker, network, mut intake) = orders().await;
+    let (broker, network, mut sink) = orders().await;
     let allow = Some(vec![Subject::new("inbox.*").unwrap()]);
     let only_inboxes = SubjectRules { allow, deny: Vec::new() };
     let publish = SubjectRules { allow: Some(vec![Subject::new("orders.*").unwrap()]), deny: Vec::new() };
@@ -135,11 +135,11 @@ async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
         (Some("inbox.1"), asking, Bytes::new(), false),
         (None, None, enveloped("inbox.2"), false),
     ] {
-        let taken = intake.take(&mut sender, Published { subject: "orders.eu", reply, headers, payload });
+        let taken = sink.take(&mut sender, Published { subject: "orders.eu", reply, headers, payload });
         let expected = forbidden.then(|| Forbidden::Answer("secret".to_owned()));
         assert_eq!(taken.err(), expected, "{reply:?}");
     }
-    if let Some(waiting) = intake.hand_over() {
+    if let Some(waiting) = sink.hand_over() {
         waiting.await;
     }
     let mut answers = Vec::new();
@@ -155,8 +155,8 @@ async fn no_ack_is_sent_to_a_subject_that_the_publisher_may_not_subscribe_to() {
 
 #[tokio::test]
 async fn subscribers_hear_what_is_published_through_the_api_as_an_envelope() {
-    let (broker, network, _intake) = orders().await;
-    broker.publishing().attach(Arc::new(NatsAudience::new(network.clone())));
+    let (broker, network, _sink) = orders().await;
+    broker.publishing().attach(Arc::new(NatsSubscribers::new(network.clone())));
     let message = liftbridge_types::Message { value: "v".into(), ..Default::default() };
     for (subject, heard) in [("orders.eu", true), ("unheard.eu", false)] {
         let request = liftbridge_broker::PublishToSubject {
@@ -178,7 +178,7 @@ async fn subscribers_hear_what_is_published_through_the_api_as_an_envelope() {
 
 #[tokio::test]
 async fn the_rules_decide_on_each_kind_of_message_and_on_where_its_answer_goes() {
-    let (broker, network, mut intake) = orders().await;
+    let (broker, network, mut sink) = orders().await;
     let mut sender = sender(&Gate::in_front_of(&broker), Permissions::default());
     let denied = Rule { denies: true, ..allowing("anonymous", "write", "inbox.quiet") };
     let rules = vec![allowing("anonymous", "write", "orders.eu"), allowing("anonymous", "read", "inbox.*"), denied];
@@ -196,11 +196,11 @@ async fn the_rules_decide_on_each_kind_of_message_and_on_where_its_answer_goes()
         ("orders.eu", Some("inbox.2"), Some("all"), None),
     ] {
         let headers = ack.map(|ack| format!("NATS/1.0\r\nLiftbridge-Ack: {ack}\r\n\r\n").into());
-        let taken = intake.take(&mut sender, Published { subject, reply, headers, payload: "v".into() });
+        let taken = sink.take(&mut sender, Published { subject, reply, headers, payload: "v".into() });
         assert_eq!(taken.err(), expected, "{subject} {reply:?} {ack:?}");
         assert!(expected.is_none() || network.take().is_empty(), "a refused message gets no answer");
     }
-    if let Some(waiting) = intake.hand_over() {
+    if let Some(waiting) = sink.hand_over() {
         waiting.await;
     }
     assert_eq!(answered(&network).await.0, "inbox.2");
@@ -210,7 +210,7 @@ async fn the_rules_decide_on_each_kind_of_message_and_on_where_its_answer_goes()
 
 #[tokio::test]
 async fn only_messages_for_streams_count_for_a_quota() {
-    let (broker, _network, mut intake) = orders().await;
+    let (broker, _network, mut sink) = orders().await;
     let gate = Gate::in_front_of(&broker);
     let mut quota = Quota::default();
     quota.set(Limit::Produce, Some(10));
@@ -218,10 +218,10 @@ async fn only_messages_for_streams_count_for_a_quota() {
     let mut first = sender(&gate, Permissions::default());
     for (subject, is_delayed) in [("ns.nats.known", false), ("orders.eu", true)] {
         let published = Published { subject, reply: None, headers: None, payload: vec![0; 10_000].into() };
-        assert!(intake.take(&mut first, published).is_ok());
+        assert!(sink.take(&mut first, published).is_ok());
         assert_eq!(first.delay.is_some(), is_delayed, "{subject}");
     }
     assert!(sender(&gate, Permissions::default()).delay.is_some(), "a new connection has the debt, too");
-    drop(intake);
+    drop(sink);
     stop(broker).await;
 }

@@ -10,30 +10,30 @@ use std::sync::Arc;
 
 use bytes::Buf as _;
 use futures_util::future::FutureExt as _;
-use liftbridge_broker::Listeners;
+use liftbridge_broker::SubjectSubscribers;
 use liftbridge_types::StreamId;
 use tokio::time::{Instant, interval_at};
 
 use super::arrivals::Arrivals;
+use super::command_buffer::{CommandBuffer, Lost};
 use super::connect::PING_INTERVAL;
+use super::connection_state::{ConnectionKind, ConnectionState};
 use super::dial::{Connection, Greeting};
 use super::dialer::Dialer;
-use super::link::{Link, Way};
 use super::mailboxes::Mailboxes;
 use super::reached::{ConnectedTo, Reached};
 use super::server_line::{Malformed, ServerLine, Skipped, first_line};
 use super::subscriptions::Subscriptions;
-use super::talk::{Lost, Talk};
 use crate::input::Input;
-use crate::intake::Published;
+use crate::message_sink::Published;
 use crate::words::CRLF;
 
 /// The connection for messages, and its subscriptions.
-pub(super) struct Feeds {
+pub(super) struct MessageConnection {
     dialer: Dialer,
     cluster_id: Arc<str>,
-    link: Arc<Link>,
-    listeners: Listeners,
+    connection_state: Arc<ConnectionState>,
+    subscribers: SubjectSubscribers,
     subscriptions: Subscriptions,
     mailboxes: Mailboxes,
     /// Streams whose changed subscriptions are not confirmed yet.
@@ -43,12 +43,12 @@ pub(super) struct Feeds {
     skipped: Skipped,
 }
 
-impl Feeds {
+impl MessageConnection {
     /// Gets messages over the connections of this dialer.
     pub(super) fn new(
         dialer: Dialer,
         cluster_id: Arc<str>,
-        link: Arc<Link>,
+        connection_state: Arc<ConnectionState>,
         reached: Reached,
         arrivals: Arrivals,
         mailboxes: Mailboxes,
@@ -56,8 +56,8 @@ impl Feeds {
         Self {
             dialer,
             cluster_id,
-            link,
-            listeners: reached.listeners(),
+            connection_state,
+            subscribers: reached.subject_subscribers(),
             subscriptions: Subscriptions::default(),
             mailboxes,
             unconfirmed: BTreeSet::new(),
@@ -72,14 +72,14 @@ impl Feeds {
         while let Some(connected) = self.dialer.connect().await {
             let reason = match connected {
                 Ok(connection) => {
-                    self.link.restore(Way::In);
+                    self.connection_state.restore(ConnectionKind::In);
                     let Err(lost) = self.serve(connection).await;
                     self.reached.connect_to(ConnectedTo::Nothing);
                     lost.to_string()
                 }
                 Err(reason) => reason,
             };
-            self.link.lose(Way::In, &reason);
+            self.connection_state.lose(ConnectionKind::In, &reason);
             self.arrivals.hand_over();
             self.arrivals.all_stored().await;
         }
@@ -92,31 +92,31 @@ impl Feeds {
         let is_own_endpoint = cluster_id.is_some_and(|id| *id == *self.cluster_id);
         self.reached.connect_to(if is_own_endpoint { ConnectedTo::OwnEndpoint } else { ConnectedTo::Outside });
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let mut talk = self.introduce();
+        let mut commands = self.introduce();
         self.skipped = Skipped::default();
         // Bytes after the login may already be in the buffer.
-        self.take_in(&mut input, &mut talk)?;
+        self.take_in(&mut input, &mut commands)?;
         let mut ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         loop {
             // Each of these futures is cancel safe.
             tokio::select! {
                 read = input.read(&mut reader) => match read? {
-                    true => self.take_in(&mut input, &mut talk)?,
+                    true => self.take_in(&mut input, &mut commands)?,
                     false => return Err(Lost::Closed),
                 },
                 () = self.arrivals.go_on() => {}
-                said = talk.say(&mut writer), if talk.has_words() => said?,
-                changed = self.listeners.changed() => {
-                    self.renew(&changed, &mut talk);
-                    talk.ask();
+                said = commands.say(&mut writer), if commands.has_words() => said?,
+                changed = self.subscribers.changed() => {
+                    self.renew(&changed, &mut commands);
+                    commands.ask();
                 }
                 _ = ticks.tick() => {
                     input.rest();
-                    if talk.on_tick()? {
+                    if commands.on_tick()? {
                         self.dialer.hold();
                     }
                     if !self.reached.is_by_own_endpoint() {
-                        self.subscriptions.try_again(&mut talk);
+                        self.subscriptions.try_again(&mut commands);
                     }
                 }
             }
@@ -124,45 +124,45 @@ impl Feeds {
     }
 
     /// The first lines to a server: all subscriptions, and a PING that confirms them.
-    fn introduce(&mut self) -> Talk {
+    fn introduce(&mut self) -> CommandBuffer {
         // At the beginning this returns all existing streams, if there are any.
-        let changed = self.listeners.changed().now_or_never().unwrap_or_default();
-        // The lines about changes go into an unused `Talk`, because all subscriptions are made below.
-        self.renew(&changed, &mut Talk::default());
-        let mut talk = Talk::default();
-        self.mailboxes.tell_all(&mut talk);
+        let changed = self.subscribers.changed().now_or_never().unwrap_or_default();
+        // The lines about changes go into an unused `CommandBuffer`, because all subscriptions are made below.
+        self.renew(&changed, &mut CommandBuffer::default());
+        let mut commands = CommandBuffer::default();
+        self.mailboxes.tell_all(&mut commands);
         match self.reached.is_by_own_endpoint() {
             true => self.subscriptions.tell_none(),
-            false => self.subscriptions.tell_all(&mut talk),
+            false => self.subscriptions.tell_all(&mut commands),
         }
         self.unconfirmed.append(&mut self.subscriptions.streams());
-        talk.ask();
-        talk
+        commands.ask();
+        commands
     }
 
-    fn renew(&mut self, changed: &BTreeSet<StreamId>, talk: &mut Talk) {
+    fn renew(&mut self, changed: &BTreeSet<StreamId>, commands: &mut CommandBuffer) {
         self.reached.doubt(changed);
         for stream in changed {
-            let told = (!self.reached.is_by_own_endpoint()).then_some(&mut *talk);
-            self.subscriptions.renew(*stream, self.listeners.of(*stream), told);
-            if self.listeners.knows(*stream) {
+            let told = (!self.reached.is_by_own_endpoint()).then_some(&mut *commands);
+            self.subscriptions.renew(*stream, self.subscribers.of(*stream), told);
+            if self.subscribers.knows(*stream) {
                 self.unconfirmed.insert(*stream);
             } else {
                 self.arrivals.forget(*stream);
             }
         }
-        self.link.note_refusal(self.subscriptions.trouble());
+        self.connection_state.note_refusal(self.subscriptions.trouble());
     }
 
-    fn on_pong(&mut self, talk: &mut Talk) {
-        if let Some(answered) = talk.on_pong() {
+    fn on_pong(&mut self, commands: &mut CommandBuffer) {
+        if let Some(answered) = commands.on_pong() {
             self.mailboxes.on_answer(&answered);
             if self.subscriptions.on_answer(answered) {
-                self.link.note_refusal(self.subscriptions.trouble());
-                talk.ask();
+                self.connection_state.note_refusal(self.subscriptions.trouble());
+                commands.ask();
             }
         }
-        if talk.is_confirmed() {
+        if commands.is_confirmed() {
             let refused = self.subscriptions.refused_streams();
             let (unconfirmed, confirmed) =
                 std::mem::take(&mut self.unconfirmed).into_iter().partition(|stream| refused.contains(stream));
@@ -172,8 +172,8 @@ impl Feeds {
     }
 
     /// Handles all complete lines and messages that the server has sent.
-    fn take_in(&mut self, input: &mut Input, talk: &mut Talk) -> Result<(), Malformed> {
-        talk.on_heard();
+    fn take_in(&mut self, input: &mut Input, commands: &mut CommandBuffer) -> Result<(), Malformed> {
+        commands.on_heard();
         let mut read = input.take();
         self.skipped.take_from(&mut read);
         while let Some((line, line_length)) = first_line(&read)? {
@@ -201,17 +201,17 @@ impl Feeds {
                         headers: message.headers_length.map(|_| read.slice(line_length..payload_at)),
                         payload: read.slice(payload_at..end),
                     };
-                    match self.subscriptions.listener(message.subscription) {
-                        Some(listener) => self.arrivals.take(listener, published),
+                    match self.subscriptions.subscriber(message.subscription) {
+                        Some(subscriber) => self.arrivals.take(subscriber, published),
                         None => self.mailboxes.take(message.subscription, &published),
                     }
                 }
-                ServerLine::Ping => talk.pong(),
-                ServerLine::Pong => self.on_pong(talk),
+                ServerLine::Ping => commands.pong(),
+                ServerLine::Pong => self.on_pong(commands),
                 ServerLine::Info(json) => self.dialer.advertise(&Greeting::read(json)?.connect_urls),
-                ServerLine::Refusal(reason) if talk.on_refusal(reason) => {}
+                ServerLine::Refusal(reason) if commands.on_refusal(reason) => {}
                 ServerLine::Refusal(reason) => {
-                    self.link.on_refusal(reason);
+                    self.connection_state.on_refusal(reason);
                     // The server may have ended subscriptions because a permission was withdrawn.
                     self.subscriptions.doubt_all();
                 }

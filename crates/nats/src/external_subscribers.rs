@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use liftbridge_broker::{AckInbox, Announced, Audience, PartitionRoute, PublishOutcome};
+use liftbridge_broker::{AckInbox, ExternalSubscribers, OutboundMessage, PartitionRoute, PublishOutcome};
 use liftbridge_proto::api;
 use liftbridge_types::{BrokerId, StreamName, Subject};
 
@@ -17,24 +17,24 @@ use crate::network::Network;
 /// The subscribers of a network. They get an enveloped `Message`, as the Go server sends it. It has no ack inbox,
 /// because the server that the publisher called sends the acknowledgement itself.
 #[derive(Debug)]
-pub struct NatsAudience {
+pub struct NatsSubscribers {
     network: Arc<dyn Network>,
 }
 
-impl NatsAudience {
+impl NatsSubscribers {
     /// The subscribers of this network.
     pub fn new(network: Arc<dyn Network>) -> Self {
         Self { network }
     }
 }
 
-impl Audience for NatsAudience {
+impl ExternalSubscribers for NatsSubscribers {
     fn is_listening(&self, subject: &Subject) -> bool {
         self.network.has_interest(subject.as_str())
     }
 
-    fn announce(&self, subject: &Subject, announced: Announced<'_>) {
-        let Announced { stream, message, ack_policy, expected_offset } = announced;
+    fn announce(&self, subject: &Subject, announced: OutboundMessage<'_>) {
+        let OutboundMessage { stream, message, ack_policy, expected_offset } = announced;
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let headers: HashMap<String, Bytes> =
             message.headers.iter().map(|header| (text(&header.name), header.value.clone())).collect();

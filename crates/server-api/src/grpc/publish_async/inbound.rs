@@ -28,7 +28,7 @@ const IN_A_ROW_MAX: usize = 1024;
 const CORRELATION_ID_BYTES_MAX: usize = 1024;
 
 /// Why no more messages come.
-pub(super) enum IntakeEnd {
+pub(super) enum InboundEnd {
     /// The client has sent all its messages.
     HalfClosed,
     /// The server is stopping. It has accepted this many messages of the call.
@@ -40,7 +40,7 @@ pub(super) enum IntakeEnd {
 }
 
 /// The source of the messages, and what is needed to hand them to the broker.
-pub(super) struct Intake<S> {
+pub(super) struct Inbound<S> {
     pub(super) messages: S,
     pub(super) publisher: Publisher,
     /// What the intake has to wait for before it accepts the next message.
@@ -59,7 +59,7 @@ pub(super) struct Intake<S> {
     /// How many messages were accepted since other tasks could last run.
     pub(super) in_a_row: usize,
     /// Why no more messages come. Set while earlier messages are still being handed over.
-    pub(super) end: Option<IntakeEnd>,
+    pub(super) end: Option<InboundEnd>,
 }
 
 /// What the server keeps of a message until its answer leaves.
@@ -73,7 +73,7 @@ pub(super) struct PendingReply {
     pub(super) arrived_at: Instant,
 }
 
-impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
+impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Inbound<S> {
     /// Accepts messages until no more come. Answers that are known at once go to `refused`. This can be dropped at
     /// any time: only messages without an answer can be lost.
     pub(super) fn poll(
@@ -81,7 +81,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
         context: &mut Context<'_>,
         pending: &mut Slab<PendingReply>,
         refused: &mut VecDeque<Answer>,
-    ) -> Poll<IntakeEnd> {
+    ) -> Poll<InboundEnd> {
         // All messages of a burst get the same time, because reading the clock costs as much as accepting a message.
         let mut arrived_at = None;
         loop {
@@ -95,7 +95,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
             if self.in_a_row >= IN_A_ROW_MAX {
                 self.in_a_row = 0;
                 if self.stopping.is_cancelled() {
-                    self.end_with(IntakeEnd::Stopping { taken: self.taken });
+                    self.end_with(InboundEnd::Stopping { taken: self.taken });
                     continue;
                 }
                 self.waiting = self.publisher.hand_over();
@@ -112,14 +112,14 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
                 Poll::Ready(Some(Ok(message))) => {
                     self.take_in(message, *arrived_at.get_or_insert_with(Instant::now), pending, refused);
                 }
-                Poll::Ready(None) => self.end_with(IntakeEnd::HalfClosed),
+                Poll::Ready(None) => self.end_with(InboundEnd::HalfClosed),
                 Poll::Ready(Some(Err(status))) => self.end_with(not_received(status, self.taken)),
                 Poll::Pending => {
                     self.in_a_row = 0;
                     self.waiting = self.publisher.hand_over();
                     if self.waiting.is_none() {
                         ready!(self.stopped.as_mut().poll(context));
-                        return Poll::Ready(IntakeEnd::Stopping { taken: self.taken });
+                        return Poll::Ready(InboundEnd::Stopping { taken: self.taken });
                     }
                 }
             }
@@ -127,7 +127,7 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
     }
 
     /// Stops accepting messages. Hands those that were accepted to the broker.
-    fn end_with(&mut self, end: IntakeEnd) {
+    fn end_with(&mut self, end: InboundEnd) {
         self.end = Some(end);
         self.waiting = self.publisher.hand_over();
     }
@@ -173,13 +173,13 @@ impl<S: Stream<Item = Result<PublishMessage, Status>> + Unpin> Intake<S> {
 
 /// The end of an intake that could not receive a message. A message that is too large or malformed is the client's
 /// mistake, and the status says so. `taken` is the number of messages before it.
-fn not_received(status: Status, taken: u64) -> IntakeEnd {
+fn not_received(status: Status, taken: u64) -> InboundEnd {
     match status.code() {
         Code::OutOfRange | Code::InvalidArgument => {
             let mut told = status::invalid(&status.message());
             told.metadata_mut().insert(MESSAGES_TAKEN, taken.into());
-            IntakeEnd::Invalid(told)
+            InboundEnd::Invalid(told)
         }
-        _ => IntakeEnd::Failed(status),
+        _ => InboundEnd::Failed(status),
     }
 }

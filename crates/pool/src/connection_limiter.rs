@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::claim::Claim;
 use crate::pool::{Full, Pool, Purpose, Refusals};
-use crate::turns::{Lanes, Turns};
+use crate::scheduler::{FairScheduler, SchedulerHandle};
 
 /// The pause after the system could not accept a connection, for example because no file descriptor is free.
 pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ static LATE_LOGINS: Refusals = Refusals::new(Purpose {
 });
 
 /// The limits of a listener.
-pub struct EntranceConfig {
+pub struct ConnectionLimits {
     /// What a client is told beyond the limit.
     pub purpose: Purpose,
     /// How many connections users may have, without the reserve.
@@ -41,25 +41,25 @@ pub struct EntranceConfig {
     pub spare: usize,
     /// How long a connection may stay a stranger.
     pub login_time: Duration,
-    /// The lanes that all listeners of the server share.
-    pub lanes: Lanes,
+    /// The scheduler that all listeners of the server share.
+    pub scheduler: FairScheduler,
     /// Whether clients without a login may do anything at the moment. Then their address takes the user's place.
     pub is_open: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl std::fmt::Debug for EntranceConfig {
+impl std::fmt::Debug for ConnectionLimits {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EntranceConfig").field("connections_max", &self.connections_max).finish_non_exhaustive()
+        f.debug_struct("ConnectionLimits").field("connections_max", &self.connections_max).finish_non_exhaustive()
     }
 }
 
 /// The connections of one listener. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Entrance(Arc<Shared>);
+pub struct ConnectionLimiter(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    config: EntranceConfig,
+    config: ConnectionLimits,
     admitted: Pool,
     strangers: Mutex<Strangers>,
 }
@@ -74,11 +74,11 @@ struct Strangers {
 
 /// The place of one connection. Cheap to clone. It is free again when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct ConnectionPermit(Arc<Seat>);
+pub struct ConnectionPermit(Arc<PermitState>);
 
 #[derive(Debug)]
-struct Seat {
-    entrance: Entrance,
+struct PermitState {
+    limiter: ConnectionLimiter,
     address: Owner,
     /// Its position in the order of arrival. 0 = it has never been a stranger.
     number: u64,
@@ -88,12 +88,12 @@ struct Seat {
     was_refused: AtomicBool,
     has_deadline: AtomicBool,
     pushed_out: CancellationToken,
-    turns: Turns,
+    turns: SchedulerHandle,
 }
 
-impl Entrance {
+impl ConnectionLimiter {
     /// A listener without connections.
-    pub fn new(config: EntranceConfig) -> Self {
+    pub fn new(config: ConnectionLimits) -> Self {
         let admitted = Pool::of_places(config.purpose, config.connections_max);
         Self(Arc::new(Shared { config, admitted, strangers: Mutex::default() }))
     }
@@ -101,19 +101,19 @@ impl Entrance {
     /// A listener whose clients count by their address alone.
     pub fn by_address(purpose: Purpose, connections_max: usize) -> Self {
         let is_open = Box::new(|| true);
-        Self::new(EntranceConfig {
+        Self::new(ConnectionLimits {
             purpose,
             connections_max,
             spare: 0,
             login_time: Duration::ZERO,
-            lanes: Lanes::default(),
+            scheduler: FairScheduler::default(),
             is_open,
         })
     }
 
     /// Hands each new connection of a socket to `receive`, until the future is dropped.
     ///
-    /// All listeners with the same lanes take turns like one user. So a burst of connections does not hold up the
+    /// All listeners with the same scheduler take turns like one user. So a burst of connections does not hold up the
     /// clients that are connected already. `listener` is the name for the log.
     pub async fn accept_each(
         &self,
@@ -134,7 +134,7 @@ impl Entrance {
             }
         };
         // No client has this address.
-        self.0.config.lanes.of(&Owner::at(Ipv4Addr::UNSPECIFIED.into())).take(accepting).await;
+        self.0.config.scheduler.of(&Owner::at(Ipv4Addr::UNSPECIFIED.into())).take(accepting).await;
     }
 
     /// The place of a new connection. `None` = it has to be closed at once.
@@ -143,9 +143,9 @@ impl Entrance {
         let (address, is_open, pushed_out) = (Owner::at(from), (config.is_open)(), CancellationToken::new());
         let claim = is_open.then(|| admitted.try_take(Some(&address), 1)).flatten();
         let number = if claim.is_some() { 0 } else { self.add_stranger(&address, is_open, &pushed_out)? };
-        Some(ConnectionPermit(Arc::new(Seat {
-            entrance: self.clone(),
-            turns: config.lanes.of(&address),
+        Some(ConnectionPermit(Arc::new(PermitState {
+            limiter: self.clone(),
+            turns: config.scheduler.of(&address),
             address,
             number,
             arrived_at: Instant::now(),
@@ -165,9 +165,10 @@ impl Entrance {
             // Refused clients that pushed each other out would connect again without a pause. But each address gets
             // one place, because its client may log in as a user that has room.
             let may_push_out = |count: usize| !is_refused || own_count == 0 || count > own_count + 1;
-            let busiest = strangers.by_address.iter().max_by_key(|(_, seats)| seats.len());
-            let busiest = busiest.filter(|(_, seats)| may_push_out(seats.len()));
-            let oldest = busiest.and_then(|(address, seats)| Some((address.clone(), *seats.first_key_value()?.0)));
+            let busiest = strangers.by_address.iter().max_by_key(|(_, connections)| connections.len());
+            let busiest = busiest.filter(|(_, connections)| may_push_out(connections.len()));
+            let oldest =
+                busiest.and_then(|(address, connections)| Some((address.clone(), *connections.first_key_value()?.0)));
             admitted.refuse(Some(oldest.as_ref().map_or(address, |(address, _)| address)));
             let (busiest, oldest) = oldest?;
             strangers.remove(&busiest, oldest).inspect(CancellationToken::cancel);
@@ -180,7 +181,7 @@ impl Entrance {
     }
 }
 
-/// Lets the lane decide who runs next. `yield_now` would wait until the runtime has nothing else to do.
+/// Lets the scheduler decide who runs next. `yield_now` would wait until the runtime has nothing else to do.
 async fn end_turn() {
     let mut has_waited = false;
     poll_fn(|context| match std::mem::replace(&mut has_waited, true) {
@@ -195,9 +196,9 @@ async fn end_turn() {
 
 impl Strangers {
     fn remove(&mut self, address: &Owner, number: u64) -> Option<CancellationToken> {
-        let seats = self.by_address.get_mut(address)?;
-        let removed = seats.remove(&number)?;
-        if seats.is_empty() {
+        let connections = self.by_address.get_mut(address)?;
+        let removed = connections.remove(&number)?;
+        if connections.is_empty() {
             self.by_address.remove(address);
         }
         self.count -= 1;
@@ -212,7 +213,7 @@ impl ConnectionPermit {
     }
 
     /// The turns that the connection's tasks take on the processors.
-    pub fn turns(&self) -> &Turns {
+    pub fn turns(&self) -> &SchedulerHandle {
         &self.0.turns
     }
 
@@ -226,27 +227,27 @@ impl ConnectionPermit {
     /// # Errors
     /// When the owner has too many connections.
     pub fn admit(&self, owner: &Owner) -> Result<(), Full> {
-        let (seat, entrance) = (&*self.0, &*self.0.entrance.0);
-        let mut claim = seat.claim.lock();
+        let (permit, limiter) = (&*self.0, &*self.0.limiter.0);
+        let mut claim = permit.claim.lock();
         let present = claim.as_ref().and_then(Claim::owner);
         if present.is_some_and(|present| present.user_name().is_some() || owner.user_name().is_none()) {
             return Ok(());
         }
         // The place that it has as an address may be the last one.
         let was_admitted = claim.take().is_some();
-        *claim = entrance.admitted.try_take(Some(owner), 1);
+        *claim = limiter.admitted.try_take(Some(owner), 1);
         if claim.is_none() {
             if was_admitted {
-                claim.insert(entrance.admitted.claim(Some(&seat.address))).force(1);
+                claim.insert(limiter.admitted.claim(Some(&permit.address))).force(1);
             }
-            seat.was_refused.store(true, Ordering::Relaxed);
-            return Err(entrance.admitted.refuse(Some(owner)));
+            permit.was_refused.store(true, Ordering::Relaxed);
+            return Err(limiter.admitted.refuse(Some(owner)));
         }
         if owner.user_name().is_some() {
-            seat.turns.move_to(owner);
+            permit.turns.move_to(owner);
         }
-        seat.is_admitted.store(true, Ordering::Release);
-        entrance.strangers.lock().remove(&seat.address, seat.number);
+        permit.is_admitted.store(true, Ordering::Release);
+        limiter.strangers.lock().remove(&permit.address, permit.number);
         Ok(())
     }
 
@@ -262,12 +263,12 @@ impl ConnectionPermit {
 
     /// Resolves when the time for the login is over, if the connection is still a stranger then.
     pub async fn until_late(&self) {
-        self.until_stranger_for(self.0.entrance.0.config.login_time).await;
+        self.until_stranger_for(self.0.limiter.0.config.login_time).await;
     }
 
     /// Resolves when a stranger has had as much time again, for the requests that it had begun.
     pub async fn until_far_too_late(&self) {
-        self.until_stranger_for(2 * self.0.entrance.0.config.login_time).await;
+        self.until_stranger_for(2 * self.0.limiter.0.config.login_time).await;
     }
 
     /// Counts and logs that the connection is closed because its client has not logged in.
@@ -295,10 +296,10 @@ impl ConnectionPermit {
     }
 }
 
-impl Drop for Seat {
+impl Drop for PermitState {
     fn drop(&mut self) {
         if !*self.is_admitted.get_mut() {
-            self.entrance.0.strangers.lock().remove(&self.address, self.number);
+            self.limiter.0.strangers.lock().remove(&self.address, self.number);
         }
     }
 }
@@ -311,20 +312,20 @@ mod tests {
 
     const LOGIN_TIME: Duration = Duration::from_secs(10);
 
-    fn entrance(is_open: bool) -> Entrance {
+    fn limiter(is_open: bool) -> ConnectionLimiter {
         let (purpose, is_open) = (Purpose { label: "test", refusal: "full" }, Box::new(move || is_open));
-        Entrance::new(EntranceConfig {
+        ConnectionLimiter::new(ConnectionLimits {
             purpose,
             connections_max: 8,
             spare: 2,
             login_time: LOGIN_TIME,
-            lanes: Lanes::default(),
+            scheduler: FairScheduler::default(),
             is_open,
         })
     }
 
-    fn arrive(entrance: &Entrance, host: u8) -> Option<ConnectionPermit> {
-        entrance.arrive([10, 0, 0, host].into())
+    fn arrive(limiter: &ConnectionLimiter, host: u8) -> Option<ConnectionPermit> {
+        limiter.arrive([10, 0, 0, host].into())
     }
 
     fn is_pushed_out(place: &ConnectionPermit) -> bool {
@@ -339,7 +340,7 @@ mod tests {
         let (turns, (tell, mut told)) = (Arc::new(Mutex::new(0_u64)), tokio::sync::mpsc::unbounded_channel());
         let seen = Arc::clone(&turns);
         tokio::spawn(async move {
-            entrance(true).accept_each("test", &socket, |_, _| tell.send(*seen.lock()).unwrap()).await;
+            limiter(true).accept_each("test", &socket, |_, _| tell.send(*seen.lock()).unwrap()).await;
         });
         tokio::spawn(async move {
             loop {
@@ -356,31 +357,31 @@ mod tests {
 
     #[test]
     fn strangers_make_way_oldest_first_and_not_at_the_cost_of_another_address() {
-        let entrance = entrance(false);
-        let modest = arrive(&entrance, 1).unwrap();
-        let flood = Vec::from_iter((0..12).map(|_| arrive(&entrance, 2).unwrap()));
+        let limiter = limiter(false);
+        let modest = arrive(&limiter, 1).unwrap();
+        let flood = Vec::from_iter((0..12).map(|_| arrive(&limiter, 2).unwrap()));
         assert_eq!(flood.iter().take_while(|place| is_pushed_out(place)).count(), 3);
         assert!(!flood[3..].iter().chain([&modest]).any(is_pushed_out));
     }
 
     #[test]
     fn many_addresses_without_a_login_do_not_keep_a_user_out() {
-        let entrance = entrance(true);
-        let _held = Vec::from_iter((2..40).filter_map(|host| arrive(&entrance, host)));
-        assert!(arrive(&entrance, 1).unwrap().admit(&Owner::user("bob")).is_ok());
+        let limiter = limiter(true);
+        let _held = Vec::from_iter((2..40).filter_map(|host| arrive(&limiter, host)));
+        assert!(arrive(&limiter, 1).unwrap().admit(&Owner::user("bob")).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stranger_without_a_deadline_stays() {
-        let place = arrive(&entrance(false), 1).unwrap();
+        let place = arrive(&limiter(false), 1).unwrap();
         place.lift_deadline();
         assert!(tokio::time::timeout(LOGIN_TIME * 100, place.until_over()).await.is_err());
     }
 
     #[test]
     fn a_user_with_all_places_keeps_only_itself_out() {
-        let (entrance, ada) = (entrance(false), Owner::user("ada"));
-        let log_in = |owner: &Owner| arrive(&entrance, 1).filter(|place| place.admit(owner).is_ok());
+        let (limiter, ada) = (limiter(false), Owner::user("ada"));
+        let log_in = |owner: &Owner| arrive(&limiter, 1).filter(|place| place.admit(owner).is_ok());
         let mut of_ada = Vec::from_iter(std::iter::from_fn(|| log_in(&ada)));
         let of_bob = Vec::from_iter(std::iter::from_fn(|| log_in(&Owner::user("bob"))));
         assert_eq!((of_ada.len(), of_bob.len()), (8, 4));
@@ -391,18 +392,18 @@ mod tests {
 
     #[test]
     fn without_logins_the_address_takes_the_users_place() {
-        let entrance = entrance(true);
-        let places = Vec::from_iter(std::iter::from_fn(|| arrive(&entrance, 1)));
+        let limiter = limiter(true);
+        let places = Vec::from_iter(std::iter::from_fn(|| arrive(&limiter, 1)));
         assert_eq!(places.iter().map(ConnectionPermit::is_refused).collect::<Vec<_>>()[7..], [false, true, true]);
-        assert!(!arrive(&entrance, 2).unwrap().is_stranger());
+        assert!(!arrive(&limiter, 2).unwrap().is_stranger());
         assert!(places[8].admit(&Owner::user("ada")).is_ok(), "a login shows that it is another client");
         assert!(places[0].admit(&Owner::user("ada")).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_connection_without_a_login_ends_at_the_deadline() {
-        let (entrance, began) = (entrance(false), Instant::now());
-        let [stranger, user] = [1, 2].map(|host| arrive(&entrance, host).unwrap());
+        let (limiter, began) = (limiter(false), Instant::now());
+        let [stranger, user] = [1, 2].map(|host| arrive(&limiter, host).unwrap());
         let mut user_is_over = Box::pin(user.until_over());
         assert!(user_is_over.as_mut().now_or_never().is_none());
         user.admit(&Owner::user("ada")).unwrap();

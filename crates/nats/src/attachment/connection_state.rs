@@ -15,7 +15,7 @@ const FAILURES_TOLD_MIN: u32 = 32;
 
 /// One of the two connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum ConnectionKind {
     /// The connection that brings messages for streams.
     In,
     /// The client library's connection, for everything else.
@@ -34,10 +34,10 @@ struct Troubles {
 }
 
 impl Troubles {
-    fn of(&mut self, way: Way) -> &mut Option<String> {
+    fn of(&mut self, way: ConnectionKind) -> &mut Option<String> {
         match way {
-            Way::In => &mut self.way_in,
-            Way::Out => &mut self.way_out,
+            ConnectionKind::In => &mut self.way_in,
+            ConnectionKind::Out => &mut self.way_out,
         }
     }
 
@@ -48,7 +48,7 @@ impl Troubles {
 }
 
 /// The state of both connections. Operators see them as one, which is there when both are.
-pub(super) struct Link {
+pub(super) struct ConnectionState {
     /// The addresses of the NATS servers, for log messages.
     servers: String,
     troubles: Mutex<Troubles>,
@@ -57,15 +57,15 @@ pub(super) struct Link {
     overloaded: Counter,
 }
 
-impl Link {
+impl ConnectionState {
     /// Before the first connection.
     pub(super) fn new(servers: String) -> Self {
         describe();
         let not_yet = || Some("there was no connection yet".to_owned());
         let troubles = Troubles { way_in: not_yet(), way_out: not_yet(), refusal: None, failures: 0 };
-        let link = Self::over(without_secrets(&servers), troubles, Some(connected()));
-        link.show(0.0);
-        link
+        let connection_state = Self::over(without_secrets(&servers), troubles, Some(connected()));
+        connection_state.show(0.0);
+        connection_state
     }
 
     /// The connection of a server that reaches NATS servers only through other servers of the cluster.
@@ -102,12 +102,12 @@ impl Link {
         self.troubles.lock().refusal = refusal;
     }
 
-    /// Handles an event of the client library, whose connection is [`Way::Out`].
+    /// Handles an event of the client library, whose connection is [`ConnectionKind::Out`].
     pub(super) fn on_event(&self, event: &Event) {
         match event {
-            Event::Connected => self.restore(Way::Out),
-            Event::Disconnected | Event::Closed => self.lose(Way::Out, "the connection broke"),
-            Event::ClientError(error) => self.lose(Way::Out, &error.to_string()),
+            Event::Connected => self.restore(ConnectionKind::Out),
+            Event::Disconnected | Event::Closed => self.lose(ConnectionKind::Out, "the connection broke"),
+            Event::ClientError(error) => self.lose(ConnectionKind::Out, &error.to_string()),
             // The server refuses one operation, for example a subscription. The connection stays.
             Event::ServerError(error) => self.on_refusal(&error.to_string()),
             // Each of these events stands for one message that the client library has dropped.
@@ -123,7 +123,7 @@ impl Link {
     }
 
     /// Notes that a connection was made.
-    pub(super) fn restore(&self, way: Way) {
+    pub(super) fn restore(&self, way: ConnectionKind) {
         let mut troubles = self.troubles.lock();
         let was_whole = troubles.first().is_none();
         *troubles.of(way) = None;
@@ -138,7 +138,7 @@ impl Link {
 
     /// Notes that a connection broke, or that connecting failed. It is logged as a warning at first. If it lasts,
     /// it is logged as an error, at intervals that double.
-    pub(super) fn lose(&self, way: Way, reason: &str) {
+    pub(super) fn lose(&self, way: ConnectionKind, reason: &str) {
         let mut troubles = self.troubles.lock();
         *troubles.of(way) = Some(reason.to_owned());
         troubles.failures = troubles.failures.saturating_add(1);
@@ -173,7 +173,7 @@ fn without_secrets(servers: &str) -> String {
     servers.split(", ").map(shown).collect::<Vec<String>>().join(", ")
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for ConnectionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Link").field("servers", &self.servers).field("trouble", &self.trouble()).finish_non_exhaustive()
     }
@@ -193,17 +193,17 @@ mod tests {
 
     #[test]
     fn trouble_is_known_from_the_beginning_until_there_is_a_connection_and_after_it_broke() {
-        let link = Link::new("nats://u:secret@a:1, b".to_owned());
-        assert!(link.trouble().is_some());
-        assert!(!format!("{link:?}").contains("secret"), "{link:?}");
-        link.on_event(&Event::Connected);
-        assert!(link.trouble().is_some(), "nothing comes in yet");
-        link.restore(Way::In);
-        assert_eq!(link.trouble(), None);
-        link.on_event(&Event::SlowConsumer(1));
-        assert_eq!(link.trouble(), None);
-        link.on_event(&Event::Disconnected);
-        link.on_event(&Event::ClientError(ClientError::Other("refused".to_owned())));
-        assert!(link.trouble().unwrap().contains("refused"));
+        let connection_state = ConnectionState::new("nats://u:secret@a:1, b".to_owned());
+        assert!(connection_state.trouble().is_some());
+        assert!(!format!("{connection_state:?}").contains("secret"), "{connection_state:?}");
+        connection_state.on_event(&Event::Connected);
+        assert!(connection_state.trouble().is_some(), "nothing comes in yet");
+        connection_state.restore(ConnectionKind::In);
+        assert_eq!(connection_state.trouble(), None);
+        connection_state.on_event(&Event::SlowConsumer(1));
+        assert_eq!(connection_state.trouble(), None);
+        connection_state.on_event(&Event::Disconnected);
+        connection_state.on_event(&Event::ClientError(ClientError::Other("refused".to_owned())));
+        assert!(connection_state.trouble().unwrap().contains("refused"));
     }
 }

@@ -11,14 +11,14 @@ use crate::arrival;
 use crate::atomic_batches::{AtomicBatches, BatchOwner};
 use crate::attached_servers::AttachedServers;
 use crate::headers;
-use crate::intake::{Forbidden, Intake, Published, Waiting};
+use crate::message_sink::{Forbidden, MessageSink, Published, Waiting};
 use crate::network::Network;
 use crate::own_messages;
 use crate::sender::Sender;
 
 /// Stores the messages of one connection in each partition on their subject, whichever server leads it. Of a
 /// load-balance group one partition gets each message. Paused and read-only partitions get none.
-pub struct SubjectIntake {
+pub struct SubjectSink {
     publisher: SubjectPublisher,
     acks: Acks,
     attached_servers: Arc<AttachedServers>,
@@ -27,8 +27,8 @@ pub struct SubjectIntake {
     owner: BatchOwner,
 }
 
-impl SubjectIntake {
-    /// The intake of one connection. Acknowledgements go out through `network`. `attached_servers` and `batches` are
+impl SubjectSink {
+    /// The sink of one connection. Acknowledgements go out through `network`. `attached_servers` and `batches` are
     /// the same for all connections.
     pub fn new(
         broker: Broker,
@@ -41,7 +41,7 @@ impl SubjectIntake {
     }
 }
 
-impl SubjectIntake {
+impl SubjectSink {
     #[inline]
     fn store(
         &mut self,
@@ -54,7 +54,7 @@ impl SubjectIntake {
     }
 }
 
-impl Intake for SubjectIntake {
+impl MessageSink for SubjectSink {
     fn reaches(&mut self, subject: &str) -> bool {
         self.attached_servers.ask_on(subject) || self.publisher.reaches(subject)
     }
@@ -110,7 +110,7 @@ pub(crate) fn boxed(waiting: Option<liftbridge_broker::Waiting>) -> Option<Waiti
     waiting.map(|waiting| -> Waiting { Box::pin(waiting) })
 }
 
-impl fmt::Debug for SubjectIntake {
+impl fmt::Debug for SubjectSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SubjectIntake").field("publisher", &self.publisher).finish_non_exhaustive()
     }

@@ -13,19 +13,19 @@ use crate::node::Node;
 use crate::publish::bursts::Bursts;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
-use crate::streams::{ListenerNews, LocalPartition};
+use crate::streams::{LocalPartition, SubscriberChanges};
 
 /// A partition that this broker leads and that stores messages published on its subject. It counts for one
 /// leadership.
 #[derive(Clone, Debug)]
-pub struct Listener {
+pub struct SubjectSubscriber {
     stream: StreamId,
     group: Option<Arc<str>>,
     partition: Arc<LocalPartition>,
     under: LeaderEpoch,
 }
 
-impl Listener {
+impl SubjectSubscriber {
     /// The id of its stream and the number of the partition. A stream that is deleted and created again has another
     /// id.
     pub fn id(&self) -> (StreamId, PartitionId) {
@@ -52,33 +52,33 @@ impl Listener {
 /// Follows which partitions listen on this broker. Use one follower at a time: each change is reported once, to the
 /// first caller that asks.
 #[derive(Clone, Debug)]
-pub struct Listeners {
-    news: Arc<ListenerNews>,
+pub struct SubjectSubscribers {
+    changes: Arc<SubscriberChanges>,
     /// A weak reference, because the broker may own its follower.
     node: Weak<Node>,
 }
 
-impl Listeners {
+impl SubjectSubscribers {
     /// Waits until partitions may have begun or ceased to listen, and returns the ids of their streams. The first
     /// call returns every stream. Cancel safe.
     pub async fn changed(&self) -> BTreeSet<StreamId> {
-        self.news.take().await
+        self.changes.take().await
     }
 
     /// The partitions of a stream that listen on this broker now; none if the stream is deleted.
-    pub fn of(&self, stream: StreamId) -> Vec<Listener> {
+    pub fn of(&self, stream: StreamId) -> Vec<SubjectSubscriber> {
         let Some(node) = self.node.upgrade() else { return Vec::new() };
         let here = node.replicas.streams.get_by_id(stream);
         let Some(here) = here.filter(|here| node.replicas.listens(here)) else { return Vec::new() };
         let group: Option<Arc<str>> = here.group.as_deref().map(Arc::from);
-        let listener = |partition: &Arc<LocalPartition>| {
+        let subscriber = |partition: &Arc<LocalPartition>| {
             let under = partition.leadership_here()?;
             partition.takes_from_subject().then(|| {
                 let (group, partition) = (group.clone(), Arc::clone(partition));
-                Listener { stream, group, partition, under }
+                SubjectSubscriber { stream, group, partition, under }
             })
         };
-        here.partitions.iter().filter_map(listener).collect()
+        here.partitions.iter().filter_map(subscriber).collect()
     }
 
     /// Whether this stream exists.
@@ -99,27 +99,30 @@ impl PublishCalls<'_> {
     }
 
     /// Follows which partitions listen on this broker.
-    pub fn listeners(self) -> Listeners {
+    pub fn subject_subscribers(self) -> SubjectSubscribers {
         let all = self.node.replicas.streams.all().iter().map(|stream| stream.id).collect();
-        self.node.replicas.listener_news.begin(all);
-        Listeners { news: Arc::clone(&self.node.replicas.listener_news), node: Arc::downgrade(self.node) }
+        self.node.replicas.subscriber_changes.begin(all);
+        SubjectSubscribers {
+            changes: Arc::clone(&self.node.replicas.subscriber_changes),
+            node: Arc::downgrade(self.node),
+        }
     }
 }
 
-/// Hands over messages that are for one listener each. Used like a
+/// Hands over messages that are for one subscriber each. Used like a
 /// [`SubjectPublisher`](crate::publish::subject_publisher::SubjectPublisher).
 #[derive(Debug)]
-pub struct ListenerPublisher {
+pub struct DirectPublisher {
     bursts: Bursts,
 }
 
-impl ListenerPublisher {
+impl DirectPublisher {
     /// A publisher without messages.
     pub fn new(broker: Broker) -> Self {
         Self { bursts: Bursts::new(broker) }
     }
 
-    /// Takes in a message for this listener only.
+    /// Takes in a message for this subscriber only.
     ///
     /// - Its leadership is over: the message is refused with `NotLeader`, even if this broker leads again. The
     ///   leader in between had its own subscription.
@@ -129,18 +132,25 @@ impl ListenerPublisher {
     #[must_use = "the publisher may have to wait"]
     pub fn publish(
         &mut self,
-        listener: &Listener,
+        subscriber: &SubjectSubscriber,
         message: Authorized<SubjectMessage<'_>>,
         reply: impl FnOnce() -> PublishReply,
     ) -> Option<Waiting> {
         let message = message.into_request();
-        let own = &listener.route().partition_subject;
+        let own = &subscriber.route().partition_subject;
         let other = (own.as_str() != message.subject).then(|| Subject::new(message.subject)).transpose();
         let Ok(other) = other else {
             reply().answer(Err(PublishError::InvalidSubject));
             return None;
         };
-        self.bursts.add(None, &listener.partition, other.as_ref().unwrap_or(own), Some(listener.under), message, reply);
+        self.bursts.add(
+            None,
+            &subscriber.partition,
+            other.as_ref().unwrap_or(own),
+            Some(subscriber.under),
+            message,
+            reply,
+        );
         if self.bursts.is_full() { self.bursts.hand_over() } else { None }
     }
 

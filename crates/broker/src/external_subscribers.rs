@@ -14,7 +14,7 @@ pub use ack_inbox::{AckInbox, InboxAcks};
 
 /// A message on its way to subscribers that are not streams.
 #[derive(Clone, Copy, Debug)]
-pub struct Announced<'a> {
+pub struct OutboundMessage<'a> {
     /// The stream that the message was published to; empty if it was published to a subject.
     pub stream: &'a str,
     /// The message.
@@ -26,14 +26,14 @@ pub struct Announced<'a> {
 }
 
 /// Subscribers that are not streams of this cluster.
-pub trait Audience: fmt::Debug + Send + Sync + 'static {
+pub trait ExternalSubscribers: fmt::Debug + Send + Sync + 'static {
     /// Whether there may be a subscriber on `subject`. The broker asks this for every burst of messages, so it must
     /// be cheap.
     fn is_listening(&self, subject: &Subject) -> bool;
 
     /// Publishes a message on `subject`. Streams of this cluster already have their copy. Must not wait for
     /// anything; the message may be lost.
-    fn announce(&self, subject: &Subject, message: Announced<'_>);
+    fn announce(&self, subject: &Subject, message: OutboundMessage<'_>);
 
     /// Tells an inbox the outcome of a message at the partition of `route`. Must not wait for anything; the
     /// acknowledgement may be lost.

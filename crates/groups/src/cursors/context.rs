@@ -5,7 +5,7 @@ use liftbridge_types::StreamId;
 
 /// The state of the cluster that a decision about a cursor depends on.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances<'a> {
+pub struct CursorContext<'a> {
     /// The index up to which this broker has applied the metadata. The other fields are as of this index or later.
     pub agreed: LogIndex,
     /// The stream that has the name now.

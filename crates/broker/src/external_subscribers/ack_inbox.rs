@@ -1,12 +1,12 @@
 //! Acknowledgements to an inbox. A client of the API can name an inbox subject, which gets the outcome of its
-//! message besides the answer to the call. The [`Audience`] turns an outcome into an acknowledgement and sends it.
+//! message besides the answer to the call. [`ExternalSubscribers`] sends an outcome as an acknowledgement.
 
 use std::sync::Arc;
 
 use liftbridge_partition::{PartitionRoute, PublishOutcome, PublishReply};
 use liftbridge_types::AckPolicy;
 
-use crate::audience::Audience;
+use crate::external_subscribers::ExternalSubscribers;
 
 /// An inbox that a publisher names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,14 +24,14 @@ pub struct AckInbox {
 /// Sends the outcomes of one message to its inbox.
 #[derive(Clone, Debug)]
 pub struct InboxAcks {
-    pub(crate) audience: Arc<dyn Audience>,
+    pub(crate) external: Arc<dyn ExternalSubscribers>,
     pub(crate) inbox: Arc<AckInbox>,
 }
 
 impl InboxAcks {
     /// Sends the outcome of the message at the partition of `route`.
     pub(crate) fn send(&self, route: &Arc<PartitionRoute>, outcome: &PublishOutcome) {
-        self.audience.acknowledge(&self.inbox, route, outcome);
+        self.external.acknowledge(&self.inbox, route, outcome);
     }
 
     /// Wraps `reply`, so that the outcome of the partition at `route` also goes to the inbox.

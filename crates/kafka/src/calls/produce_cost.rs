@@ -25,7 +25,7 @@ const TRY_AGAIN: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;
 
 /// The cost of one request so far.
 #[derive(Debug)]
-pub(super) struct Effort {
+pub(super) struct ProduceCost {
     /// When the request times out.
     pub(super) end: Instant,
     /// The end of its waits for the quota. `None` with `acks=0`, because such a producer would not repeat a batch.
@@ -38,7 +38,7 @@ pub(super) struct Effort {
     throttled: Option<String>,
 }
 
-impl Effort {
+impl ProduceCost {
     pub(super) fn new(timeout: Duration, wants_response: bool) -> Self {
         let now = Instant::now();
         Self {

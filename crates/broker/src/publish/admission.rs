@@ -5,9 +5,9 @@ use std::sync::Arc;
 use liftbridge_partition::{Partition, PublishError};
 
 use crate::cluster::ClusterMember;
-use crate::streams::{Entering, Purpose};
+use crate::streams::{PublishGuard, Purpose};
 
-impl Entering<'_> {
+impl PublishGuard<'_> {
     /// The replica that takes the publisher's messages now. It is borrowed from this guard, so a transfer of the
     /// leadership waits until the messages are handed over.
     ///

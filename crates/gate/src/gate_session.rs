@@ -11,8 +11,8 @@ use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::accounts::Slot;
-use crate::arrival::{Arrival, LOCAL_NAME, Protocol, Transport};
 use crate::caller::Caller;
+use crate::connection_info::{ConnectionInfo, LOCAL_NAME, Protocol, Transport};
 use crate::credentials::Credentials;
 use crate::gate::{Gate, Shared};
 use crate::logins::{Fingerprint, Login};
@@ -30,7 +30,7 @@ type Remembered = (Option<Fingerprint>, Caller);
 
 /// One connection. Cheap to clone. It counts for quotas until the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct Visitor(Arc<Connection>);
+pub struct GateSession(Arc<Connection>);
 
 #[derive(Debug)]
 struct Connection {
@@ -49,12 +49,16 @@ struct Connection {
 
 impl Gate {
     /// Begins to serve a connection that counts for no listener.
-    pub fn visit(&self, arrival: Arrival<'_>) -> Visitor {
+    pub fn visit(&self, arrival: ConnectionInfo<'_>) -> GateSession {
         self.visit_at(None, arrival)
     }
 
     /// Begins to serve a connection that has this place at its listener.
-    pub fn visit_at(&self, place: Option<ConnectionPermit>, Arrival { protocol, transport }: Arrival<'_>) -> Visitor {
+    pub fn visit_at(
+        &self,
+        place: Option<ConnectionPermit>,
+        ConnectionInfo { protocol, transport }: ConnectionInfo<'_>,
+    ) -> GateSession {
         let (identity, from, tls) = match transport {
             Transport::Plain(from) => (Identity::anonymous(), Some(from), false),
             Transport::Tls(from, der) => {
@@ -75,7 +79,7 @@ impl Gate {
         let (actor, (slots, callers)) = (Actor { identity, from, protocol: name, tls }, Default::default());
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
-        Visitor(Arc::new(Connection { gate: self.clone(), protocol, actor, resources, place, slots, callers }))
+        GateSession(Arc::new(Connection { gate: self.clone(), protocol, actor, resources, place, slots, callers }))
     }
 
     fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
@@ -88,7 +92,7 @@ impl Gate {
     }
 }
 
-impl Visitor {
+impl GateSession {
     /// Why the connection gets no answers but this one: its address has too many. The listener closes it soon.
     pub fn refusal(&self) -> Option<&Refusal> {
         self.0.place.as_ref().err()

@@ -18,9 +18,9 @@ const STRANGER_STEP_BYTES: usize = 1024;
 /// The calls of one step.
 const STEP_CALLS: usize = 256;
 
-/// The part of a valve that the calls of its connection use. Cheap to clone.
+/// The part of a throttle that the calls of its connection use. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct ValveHandle(Arc<Shared>);
+pub struct ThrottleHandle(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -40,9 +40,9 @@ struct Message {
 
 /// No further step begins while this exists.
 #[derive(Debug)]
-pub struct Hold(ValveHandle);
+pub struct Hold(ThrottleHandle);
 
-impl ValveHandle {
+impl ThrottleHandle {
     /// Counts calls whose first frames were read.
     pub fn on_calls_read(&self, count: usize) {
         self.0.calls_in_step.fetch_add(count, Ordering::Relaxed);
@@ -81,8 +81,8 @@ impl Drop for Hold {
 
 /// Decides when a connection is read.
 #[derive(Debug, Default)]
-pub(crate) struct Valve {
-    pub(crate) handle: ValveHandle,
+pub(crate) struct ReadThrottle {
+    pub(crate) handle: ThrottleHandle,
     bytes_in_step: usize,
     /// Whether the library has had its chance to hand over the calls of a finished step.
     has_yielded: bool,
@@ -90,7 +90,7 @@ pub(crate) struct Valve {
     has_written_in_step: bool,
 }
 
-impl Valve {
+impl ReadThrottle {
     /// How many bytes may be read now.
     pub(crate) fn poll_open(&mut self, context: &mut Context<'_>, is_stranger: bool) -> Poll<usize> {
         let shared = &self.handle.0;
@@ -136,48 +136,49 @@ mod tests {
 
     use super::*;
 
-    /// What the valve says after it has yielded.
-    fn open(valve: &mut Valve, is_stranger: bool) -> Poll<usize> {
+    /// What the throttle says after it has yielded.
+    fn open(throttle: &mut ReadThrottle, is_stranger: bool) -> Poll<usize> {
         let context = &mut Context::from_waker(Waker::noop());
-        let _ = valve.poll_open(context, is_stranger);
-        valve.poll_open(context, is_stranger)
+        let _ = throttle.poll_open(context, is_stranger);
+        throttle.poll_open(context, is_stranger)
     }
 
     #[test]
     fn little_is_read_of_a_stranger_while_its_login_is_checked() {
-        let valve = &mut Valve::default();
-        let login = valve.handle.on_call();
-        valve.on_read(1000).unwrap();
-        assert_eq!(open(valve, true), Poll::Ready(24));
-        valve.on_read(24).unwrap();
-        assert_eq!(open(valve, true), Poll::Pending);
+        let throttle = &mut ReadThrottle::default();
+        let login = throttle.handle.on_call();
+        throttle.on_read(1000).unwrap();
+        assert_eq!(open(throttle, true), Poll::Ready(24));
+        throttle.on_read(24).unwrap();
+        assert_eq!(open(throttle, true), Poll::Pending);
         drop(login);
-        assert_eq!(open(valve, true), Poll::Ready(STRANGER_STEP_BYTES));
-        assert_eq!(open(valve, false), Poll::Ready(usize::MAX));
+        assert_eq!(open(throttle, true), Poll::Ready(STRANGER_STEP_BYTES));
+        assert_eq!(open(throttle, false), Poll::Ready(usize::MAX));
     }
 
     #[test]
     fn no_more_calls_are_read_of_a_client_that_takes_no_answers() {
-        let valve = &mut Valve::default();
-        valve.on_write(true);
-        valve.on_read(100 << 20).unwrap();
-        assert!(open(valve, false).is_ready(), "the messages of its calls still arrive");
-        valve.handle.on_calls_read(STEP_CALLS);
-        assert!(open(valve, false).is_pending());
-        valve.on_write(false);
-        valve.on_write(true);
-        assert!(open(valve, false).is_ready(), "a slow client goes on");
+        let throttle = &mut ReadThrottle::default();
+        throttle.on_write(true);
+        throttle.on_read(100 << 20).unwrap();
+        assert!(open(throttle, false).is_ready(), "the messages of its calls still arrive");
+        throttle.handle.on_calls_read(STEP_CALLS);
+        assert!(open(throttle, false).is_pending());
+        throttle.on_write(false);
+        throttle.on_write(true);
+        assert!(open(throttle, false).is_ready(), "a slow client goes on");
     }
 
     #[test]
     fn a_websocket_holds_its_largest_message() {
-        let (valve, pool) = (&mut Valve::default(), Pool::new(Purpose { label: "test", refusal: "full" }, 100, 0));
-        valve.handle.count_messages(pool.claim(None));
+        let (throttle, pool) =
+            (&mut ReadThrottle::default(), Pool::new(Purpose { label: "test", refusal: "full" }, 100, 0));
+        throttle.handle.count_messages(pool.claim(None));
         for bytes in [60, 90, 10] {
-            valve.on_read(bytes).unwrap();
-            valve.handle.on_message();
+            throttle.on_read(bytes).unwrap();
+            throttle.handle.on_message();
         }
         assert_eq!(pool.used(), 90);
-        assert_eq!(valve.on_read(101).unwrap_err().to_string(), "full");
+        assert_eq!(throttle.on_read(101).unwrap_err().to_string(), "full");
     }
 }

@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 /// Streams whose partitions may have begun or ceased to listen since the follower last asked. Holds each stream
 /// once.
 #[derive(Default)]
-pub(crate) struct ListenerNews {
+pub(crate) struct SubscriberChanges {
     /// `None` until there is a follower: without one, changes are not kept.
     streams: Mutex<Option<BTreeSet<StreamId>>>,
     came: Notify,
 }
 
-impl ListenerNews {
+impl SubscriberChanges {
     /// Notes that partitions of a stream may have begun or ceased to listen.
     pub(crate) fn tell(&self, stream: StreamId) {
         let mut streams = self.streams.lock();
@@ -43,8 +43,8 @@ impl ListenerNews {
     }
 }
 
-impl fmt::Debug for ListenerNews {
+impl fmt::Debug for SubscriberChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ListenerNews").finish_non_exhaustive()
+        f.debug_struct("SubscriberChanges").finish_non_exhaustive()
     }
 }

@@ -8,14 +8,14 @@ use crate::context::{Caller, DELAY_MAX};
 use crate::refusal::Refusal;
 
 /// What a request has paid. All sizes count from the start of its body.
-pub(super) struct Payment {
+pub(super) struct QuotaCharge {
     meter: Meter,
     paid_bytes: u64,
     /// A small body passes at once. Its sender would otherwise time out and send it again.
     passes_whole: bool,
 }
 
-impl Payment {
+impl QuotaCharge {
     pub(super) fn new(caller: &Caller) -> Self {
         Self { meter: caller.gate.meter(Limit::Produce), paid_bytes: 0, passes_whole: false }
     }

@@ -3,8 +3,8 @@
 use liftbridge_auth::{Action, Kind, Named, Scope};
 
 use crate::gate::Shared;
-use crate::listening::{Listening, has_wildcard, is_wildcard};
 use crate::needs::Need;
+use crate::partition_subjects::{PartitionSubjects, has_wildcard, is_wildcard};
 use crate::permissions::Permissions;
 
 /// How many other streams the notes name.
@@ -17,11 +17,11 @@ impl Shared {
             return Vec::new();
         }
         let streams = self.listening_streams();
-        let streams = Vec::from_iter(streams.iter().map(|stream| Listening::of(stream)));
+        let streams = Vec::from_iter(streams.iter().map(|stream| PartitionSubjects::of(stream)));
         let Some(asked) = streams.iter().find(|it| it.stream == need.resource.name) else { return Vec::new() };
         let is_allowed = permissions.allows(need);
         let is_opposite =
-            |other: &&Listening<'_>| permissions.allows(Need::on(need.action, other.stream)) != is_allowed;
+            |other: &&PartitionSubjects<'_>| permissions.allows(Need::on(need.action, other.stream)) != is_allowed;
         let mut by_streams = streams.iter().filter(is_opposite).filter_map(|other| match is_allowed {
             true => by_stream(need.action, asked, other),
             false => by_stream(need.action, other, asked),
@@ -34,7 +34,7 @@ impl Shared {
 }
 
 /// How the right on the stream `open` reaches the stream `closed`.
-fn by_stream(action: Action, open: &Listening<'_>, closed: &Listening<'_>) -> Option<String> {
+fn by_stream(action: Action, open: &PartitionSubjects<'_>, closed: &PartitionSubjects<'_>) -> Option<String> {
     // Further partitions of both meet only if the streams' own subjects do.
     let subject = open.shared_with(closed.subject).chain(closed.shared_with(open.subject)).next()?;
     let (passes_on, open, closed) = (!has_wildcard(open.subject), open.stream, closed.stream);
@@ -49,7 +49,7 @@ fn by_stream(action: Action, open: &Listening<'_>, closed: &Listening<'_>) -> Op
 }
 
 /// A right on a subject that a partition of the stream listens on.
-fn by_right(permissions: &Permissions, action: Action, stream: &Listening<'_>) -> Option<String> {
+fn by_right(permissions: &Permissions, action: Action, stream: &PartitionSubjects<'_>) -> Option<String> {
     let direct = if action == Action::Publish { Action::PublishToSubject } else { Action::SubscribeToSubject };
     let allowing = permissions.rights.rules().filter(|rule| !rule.denies);
     let patterns = allowing.flat_map(|rule| match &rule.scope {

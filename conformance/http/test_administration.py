@@ -24,9 +24,8 @@ def test_a_stream_is_created_changed_emptied_and_deleted(server, api):
     api.post("/streams/orders/publish/json?partition=2&ack=all", json=[1, 2, 3]).raise_for_status()
 
     described, shown = api.get("/streams/orders?skip=2").json(), server.shown("streams", "describe", "orders")
-    assert all(
-        own.items() >= other.items() for own, other in zip(described["settings"], shown["settings"], strict=False)
-    )
+    by_name = {it["name"]: it for it in described["settings"]}
+    assert all(by_name[it["name"]].items() >= it.items() for it in shown["settings"])
     assert [it["name"] for it in described["settings"] if it["own"]] == [
         "retention-max-age",
         "encryption",

@@ -69,9 +69,7 @@ VALUES = {
     "CODEC": ["zstd"],
     "POLICY": ["never"],
     "NUMBER": ["9"],
-    "CHECK": ["full"],
     "SUBJECT": ["orders-value"],
-    "RULE": ["count"],
 }
 
 
@@ -88,6 +86,8 @@ def alterations() -> Iterator[tuple[str, str]]:
     ):
         if option == "unset":
             yield from ((option, setting) for setting in re.findall(r"`([a-z-]+)`", about))
+        elif word == "WORD":
+            yield from ((option, value) for value in re.findall(r"`(\w+)`", about.split("One of")[1]))
         elif option != "name":
             yield from ((option, value) for value in VALUES[word])
 

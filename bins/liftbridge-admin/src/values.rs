@@ -11,38 +11,21 @@ use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, WrittenTime, p
 
 use crate::output::printable;
 
-/// Reads a size that is a limit.
+/// Reads a size that is a limit. A negative one means no limit, for which servers use 0.
 pub(crate) fn size_limit(text: &str) -> Result<u64, InvalidSize> {
-    limit(text, size)
+    text.strip_prefix('-').map_or_else(|| size(text), |magnitude| size(magnitude).map(|_| 0))
 }
 
-/// Reads a length of time. Tells the user when a capital letter makes months of what may be meant as minutes.
+/// Reads a length of time.
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidDuration> {
-    let duration = parse_duration(text)?;
+    parse_duration(text).inspect(|_| warn_of_months(text))
+}
+
+/// Tells the user when a capital letter makes months of what may be meant as minutes.
+pub(crate) fn warn_of_months(text: &str) {
     if text.trim_end().ends_with('M') {
         // If standard error is closed, there is no user to tell.
         let _ = writeln!(io::stderr(), "`{}` counts months: minutes have a small `m`", printable(text));
-    }
-    Ok(duration)
-}
-
-/// Reads a time that is a limit.
-pub(crate) fn time_limit(text: &str) -> Result<Duration, InvalidDuration> {
-    limit(text, duration)
-}
-
-/// Reads a number that is a limit.
-pub(crate) fn count_limit<T: Default + FromStr>(text: &str) -> Result<T, T::Err> {
-    limit(text, str::parse)
-}
-
-/// Reads a limit. A negative limit means "no limit", as in command lines written for the Go server. Our servers use
-/// 0 for that.
-fn limit<T: Default, E>(text: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
-    match text.strip_prefix('-') {
-        Some("1") => Ok(T::default()),
-        Some(number) => parse(number).map(|_| T::default()),
-        None => parse(text),
     }
 }
 
@@ -199,14 +182,10 @@ mod tests {
     fn a_negative_limit_is_none() {
         for text in ["0", "-1"] {
             assert_eq!(size_limit(text), Ok(0));
-            assert_eq!(time_limit(text), Ok(Duration::ZERO));
-            assert_eq!(count_limit::<u32>(text), Ok(0));
         }
-        assert_eq!(time_limit("-1s"), Ok(Duration::ZERO));
-        assert_eq!((size_limit("1KiB"), time_limit("1s")), (Ok(1024), Ok(Duration::from_secs(1))));
-        assert_eq!(count_limit::<u64>("7"), Ok(7));
+        assert_eq!(size_limit("1KiB"), Ok(1024));
         for text in ["", "-", "--sync", "x"] {
-            assert!(size_limit(text).is_err() && time_limit(text).is_err() && count_limit::<u64>(text).is_err());
+            assert!(size_limit(text).is_err());
         }
     }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use liftbridge_proto::api as wire;
 use liftbridge_proto::v1::{self as wire_v1, AlterStreamRequest, StreamSettingsRequest};
-use liftbridge_types::{AppliedSetting, PartitionId, SettingOverrides, StreamSetting};
+use liftbridge_types::{
+    AppliedSetting, DescribedSetting, PartitionId, SettingDefinition, SettingOverrides, StreamSetting,
+};
 use tonic::Code;
 
 pub use new_stream::{NewStream, ReplicationFactor};
@@ -82,13 +84,22 @@ impl Client {
     /// # Errors
     /// When there is no such stream, or no broker answers.
     pub async fn stream_settings(&self, name: &str) -> Result<Vec<AppliedSetting>, ChangeStreamError> {
+        Ok(self.describe_stream_settings(name).await?.into_iter().filter_map(DescribedSetting::into_applied).collect())
+    }
+
+    /// The same, with the settings that have no field in [`SettingOverrides`]. [`Self::stream_checks`] has the checks
+    /// against schemas.
+    ///
+    /// # Errors
+    /// When there is no such stream, or no broker answers.
+    pub async fn describe_stream_settings(&self, name: &str) -> Result<Vec<DescribedSetting>, ChangeStreamError> {
         let request = StreamSettingsRequest { stream: name.to_owned() };
         let call = self
             .router()
             .call_any(request, |mut admin: AdminClient, request| async move { admin.stream_settings(request).await });
         let (response, _) = call.await.map_err(|error| change_error(name, &Partitions::All, error))?;
         let known = |wire: wire_v1::AppliedSetting| {
-            Some(AppliedSetting { setting: wire.name.parse().ok()?, value: wire.value, is_own: wire.own })
+            Some(DescribedSetting::new(SettingDefinition::named(&wire.name).ok()?, wire.value, wire.own))
         };
         Ok(response.settings.into_iter().filter_map(known).collect())
     }

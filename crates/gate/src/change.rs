@@ -83,7 +83,7 @@ impl Caller {
         let settings =
             broker.and_then(|broker| broker.admin().stream_settings(&Authorized::internal(()), need.resource.name));
         let own = settings.into_iter().flatten().filter(|it| it.is_own);
-        own.map(|it| format!("{}={}", it.setting.name(), it.value)).collect::<Vec<_>>().join(" ")
+        own.map(|it| format!("{}={}", it.definition.name, it.value)).collect::<Vec<_>>().join(" ")
     }
 }
 

@@ -9,7 +9,7 @@ use liftbridge_proto::v1::{
     StoredLink, StoredSource,
 };
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{StreamSetting, WrittenAddress, matches_name};
+use liftbridge_types::{SettingDefinition, SettingSection, WrittenAddress, matches_name};
 
 use crate::Links;
 use crate::controller::{MatchedStream, matching_pattern, refused};
@@ -251,5 +251,11 @@ fn check_options(options: &LinkPattern, is_merge: bool) -> Result<(), LinkError>
     if !options.conflicts.is_empty() && (!is_merge || ConflictPolicy::from_name(&options.conflicts).is_none()) {
         return Err(refused("`--conflicts` is for merges, and is `all`, `latest` or `report`"));
     }
-    options.own_settings.iter().try_for_each(|name| name.parse::<StreamSetting>().map(drop).map_err(refused))
+    for name in &options.own_settings {
+        // A check also has the names of other products, and those would still follow.
+        if SettingDefinition::named(name).map_err(refused)?.section == SettingSection::SchemaChecks {
+            return Err(refused(format!("`{name}` always follows the source")));
+        }
+    }
+    Ok(())
 }

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use liftbridge_auth::AccessChange;
 use liftbridge_types::{
-    BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, PartitionId, SettingOverrides, StreamId,
-    StreamName, StreamSetting, Subject, Timestamp,
+    BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, PartitionId, SchemaSettings, SettingDefinition,
+    SettingOverrides, StreamId, StreamName, StreamSetting, Subject, Timestamp, TopicConfigs,
 };
 
 use crate::log_index::LogIndex;
@@ -162,35 +162,15 @@ impl Command {
             Self::Link(_) => LINKS_LEVEL,
             Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
             Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
-            Self::CreateStream(CreateStream { overrides, .. })
-            | Self::AlterStream(AlterStream { changes: overrides, .. })
-                if overrides
-                    .topic_configs
-                    .iter()
-                    .any(|(name, _)| liftbridge_types::SchemaSettings::has_config(name)) =>
-            {
-                SCHEMAS_LEVEL
-            }
+            Self::CreateStream(create) => settings_level(&create.overrides, &[]),
+            Self::AlterStream(alter) => settings_level(&alter.changes, &alter.unset).max(2),
             Self::Archive(_) => ARCHIVE_LEVEL,
             _ if archive::names_archive(self) => ARCHIVE_LEVEL,
             Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,
             Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
-            Self::CreateStream(CreateStream { overrides, .. })
-            | Self::AlterStream(AlterStream { changes: overrides, .. })
-                if !overrides.topic_configs.is_empty() =>
-            {
-                KAFKA_LEVEL
-            }
             Self::OpenProducer(OpenProducer { address: Some(_), .. }) | Self::ReleaseProducerNames(_) => OWNERS_LEVEL,
             Self::OpenProducer(_) => PRODUCERS_LEVEL,
-            Self::CreateStream(create) if create.overrides.duplicate_window.is_some() => PRODUCERS_LEVEL,
-            Self::AlterStream(AlterStream { changes, unset, .. })
-                if changes.duplicate_window.is_some() || unset.contains(&StreamSetting::DuplicateWindow) =>
-            {
-                PRODUCERS_LEVEL
-            }
             Self::RegisterBroker(_)
-            | Self::CreateStream(_)
             | Self::DeleteStream(_)
             | Self::PauseStream(_)
             | Self::ResumeStream(_)
@@ -205,7 +185,6 @@ impl Command {
             | Self::JoinGroup(_)
             | Self::LeaveGroup(_)
             | Self::ReportCoordinator(_)
-            | Self::AlterStream(_)
             | Self::RecordActivity(_)
             | Self::PassActivity(_)
             | Self::TrimPartition(_)
@@ -218,6 +197,18 @@ impl Command {
             Self::ChangeAccess(_) => ACCESS_LEVEL,
         }
     }
+}
+
+/// The feature level that a change of these settings needs.
+fn settings_level(set: &SettingOverrides, unset: &[StreamSetting]) -> u32 {
+    let named = SettingDefinition::all().filter(|it| it.is_in(set)).chain(unset.iter().map(|it| it.definition()));
+    // Some configs have no row: Kafka's own, other products' names for checks, and the marks of the servers.
+    let of_configs = set.topic_configs.iter().map(|(name, _)| match name {
+        TopicConfigs::INFLOW => ARCHIVE_LEVEL,
+        _ if SchemaSettings::has_config(name) => SCHEMAS_LEVEL,
+        _ => KAFKA_LEVEL,
+    });
+    named.map(|setting| setting.feature_level).chain(of_configs).fold(1, u32::max)
 }
 
 /// A broker started. The index at which this command is applied becomes its new incarnation.

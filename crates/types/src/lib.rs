@@ -22,7 +22,7 @@ mod queue_settings;
 mod rfc3339;
 mod schema;
 mod schema_settings;
-mod setting_texts;
+mod setting_table;
 mod size_text;
 mod stream_settings;
 mod subject;
@@ -66,11 +66,12 @@ pub use queue_settings::{InvalidQueueSetting, QueueSettings, QueueStart};
 pub use rfc3339::TimeText;
 pub use schema::{RegisteredSchema, SchemaDefinition, SchemaName, SchemaReference, SchemaType, SubjectVersion};
 pub use schema_settings::{InvalidSchemaSetting, PartSettings, SCHEMA_SUBJECT_BYTES_MAX, SchemaCheck, SchemaSettings};
-pub use setting_texts::AppliedSetting;
-pub use size_text::{InvalidSize, parse as parse_size, readable as readable_size, write as size_text};
-pub use stream_settings::{
-    InvalidSetting, SettingOverrides, StreamSetting, StreamSettings, UnknownSetting, minimum_in_sync,
+pub use setting_table::{
+    AppliedSetting, DescribedSetting, InvalidSettingValue, SettingChanges, SettingDefinition, SettingKind,
+    SettingSection, UnknownSetting,
 };
+pub use size_text::{InvalidSize, parse as parse_size, readable as readable_size, write as size_text};
+pub use stream_settings::{InvalidSetting, SettingOverrides, StreamSetting, StreamSettings, minimum_in_sync};
 pub use subject::{InvalidSubject, SUBJECT_BYTES_MAX, Subject};
 pub use sync_policy::{InvalidSyncPolicy, SyncPolicy};
 pub use time::Timestamp;

@@ -1,7 +1,6 @@
 //! The settings of a stream: their allowed values, their defaults, and how a stream's own settings override those of
-//! the server.
+//! the server. These structs are released and get no more fields: a new setting goes into `setting_table`.
 
-use std::str::FromStr;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -62,68 +61,8 @@ pub struct SettingOverrides {
     pub tiered: Option<bool>,
     /// How long archived messages stay on the local disks; zero = as long as the log keeps them.
     pub local_retention: Option<Duration>,
-    /// The settings that only Kafka's protocol can set. The Liftbridge API leaves them as they are.
+    /// The settings without a field. The calls `CreateStream` and `AlterStream` leave them as they are.
     pub topic_configs: TopicConfigs,
-}
-
-impl SettingOverrides {
-    /// These settings, with the ones that are set in `changes` replaced.
-    #[must_use]
-    pub fn changed_by(&self, changes: &Self) -> Self {
-        Self {
-            retention_max_bytes: changes.retention_max_bytes.or(self.retention_max_bytes),
-            retention_max_messages: changes.retention_max_messages.or(self.retention_max_messages),
-            retention_max_age: changes.retention_max_age.or(self.retention_max_age),
-            cleaner_interval: changes.cleaner_interval.or(self.cleaner_interval),
-            segment_max_bytes: changes.segment_max_bytes.or(self.segment_max_bytes),
-            segment_max_age: changes.segment_max_age.or(self.segment_max_age),
-            compact_max_goroutines: changes.compact_max_goroutines.or(self.compact_max_goroutines),
-            compact_enabled: changes.compact_enabled.or(self.compact_enabled),
-            auto_pause_time: changes.auto_pause_time.or(self.auto_pause_time),
-            auto_pause_disable_if_subscribers: changes
-                .auto_pause_disable_if_subscribers
-                .or(self.auto_pause_disable_if_subscribers),
-            min_isr: changes.min_isr.or(self.min_isr),
-            optimistic_concurrency_control: changes
-                .optimistic_concurrency_control
-                .or(self.optimistic_concurrency_control),
-            encryption: changes.encryption.or(self.encryption),
-            compression: changes.compression.or(self.compression),
-            sync: changes.sync.or(self.sync),
-            duplicate_window: changes.duplicate_window.or(self.duplicate_window),
-            tiered: changes.tiered.or(self.tiered),
-            local_retention: changes.local_retention.or(self.local_retention),
-            topic_configs: self.topic_configs.changed_by(&changes.topic_configs),
-        }
-    }
-
-    /// These settings without the ones in `unset`. For those, the server's values apply again.
-    #[must_use]
-    pub fn without(mut self, unset: &[StreamSetting]) -> Self {
-        for setting in unset {
-            match setting {
-                StreamSetting::RetentionMaxBytes => self.retention_max_bytes = None,
-                StreamSetting::RetentionMaxMessages => self.retention_max_messages = None,
-                StreamSetting::RetentionMaxAge => self.retention_max_age = None,
-                StreamSetting::CleanerInterval => self.cleaner_interval = None,
-                StreamSetting::SegmentMaxBytes => self.segment_max_bytes = None,
-                StreamSetting::SegmentMaxAge => self.segment_max_age = None,
-                StreamSetting::CompactMaxGoroutines => self.compact_max_goroutines = None,
-                StreamSetting::CompactEnabled => self.compact_enabled = None,
-                StreamSetting::AutoPauseTime => self.auto_pause_time = None,
-                StreamSetting::AutoPauseDisableIfSubscribers => self.auto_pause_disable_if_subscribers = None,
-                StreamSetting::MinIsr => self.min_isr = None,
-                StreamSetting::OptimisticConcurrencyControl => self.optimistic_concurrency_control = None,
-                StreamSetting::Encryption => self.encryption = None,
-                StreamSetting::Compression => self.compression = None,
-                StreamSetting::Sync => self.sync = None,
-                StreamSetting::DuplicateWindow => self.duplicate_window = None,
-                StreamSetting::Tiered => self.tiered = None,
-                StreamSetting::LocalRetention => self.local_retention = None,
-            }
-        }
-        self
-    }
 }
 
 /// The name of a setting in [`SettingOverrides`].
@@ -149,65 +88,6 @@ pub enum StreamSetting {
     Tiered,
     LocalRetention,
 }
-
-/// There is no setting with this name.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("streams have no setting `{name}`")]
-pub struct UnknownSetting {
-    /// The given name, or its beginning.
-    pub name: String,
-}
-
-impl StreamSetting {
-    /// Every setting with its name. The names are stored in the metadata, so never reuse one.
-    const NAMES: [(Self, &'static str); 18] = [
-        (Self::RetentionMaxBytes, "retention-max-bytes"),
-        (Self::RetentionMaxMessages, "retention-max-messages"),
-        (Self::RetentionMaxAge, "retention-max-age"),
-        (Self::CleanerInterval, "cleaner-interval"),
-        (Self::SegmentMaxBytes, "segment-max-bytes"),
-        (Self::SegmentMaxAge, "segment-max-age"),
-        (Self::CompactMaxGoroutines, "compact-max-goroutines"),
-        (Self::CompactEnabled, "compact-enabled"),
-        (Self::AutoPauseTime, "auto-pause-time"),
-        (Self::AutoPauseDisableIfSubscribers, "auto-pause-disable-if-subscribers"),
-        (Self::MinIsr, "min-isr"),
-        (Self::OptimisticConcurrencyControl, "optimistic-concurrency-control"),
-        (Self::Encryption, "encryption"),
-        (Self::Compression, "compression"),
-        (Self::Sync, "sync"),
-        (Self::DuplicateWindow, "duplicate-window"),
-        (Self::Tiered, "tiered"),
-        (Self::LocalRetention, "local-retention"),
-    ];
-
-    /// Every setting.
-    pub fn all() -> impl Iterator<Item = Self> {
-        Self::NAMES.iter().map(|(setting, _)| *setting)
-    }
-
-    /// The names of all settings.
-    pub fn names() -> impl Iterator<Item = &'static str> {
-        Self::NAMES.iter().map(|(_, name)| *name)
-    }
-
-    /// The name of the setting.
-    pub fn name(self) -> &'static str {
-        Self::NAMES.iter().find(|(setting, _)| *setting == self).map_or("", |(_, name)| *name)
-    }
-}
-
-impl FromStr for StreamSetting {
-    type Err = UnknownSetting;
-
-    fn from_str(text: &str) -> Result<Self, UnknownSetting> {
-        let found = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(setting, _)| *setting);
-        found.ok_or_else(|| UnknownSetting { name: text.chars().take(GIVEN_CHARS_MAX).collect() })
-    }
-}
-
-/// The most characters of a wrong name that an error repeats.
-const GIVEN_CHARS_MAX: usize = 40;
 
 /// The minimum of in-sync replicas for the ack policy `ALL`, among `replica_count` replicas.
 ///
@@ -261,7 +141,7 @@ pub struct StreamSettings {
     pub local_retention: Option<Duration>,
     /// The most archived bytes of a partition on a local disk; `None` = no limit.
     pub local_retention_bytes: Option<u64>,
-    /// The settings that only Kafka's protocol can set.
+    /// The settings without a field.
     pub topic_configs: TopicConfigs,
 }
 
@@ -417,11 +297,11 @@ mod tests {
     #[test]
     fn every_setting_can_be_taken_back_by_its_name() {
         let text = |setting: StreamSetting| setting.name().parse();
-        assert!(StreamSetting::NAMES.iter().all(|(setting, _)| text(*setting) == Ok(*setting)));
+        assert!(StreamSetting::all().all(|setting| text(setting) == Ok(setting)));
         let own = SettingOverrides { min_isr: Some(2), sync: Some(SyncPolicy::Never), ..SettingOverrides::default() };
         let left = own.clone().without(&[StreamSetting::Sync, StreamSetting::Encryption]);
         assert_eq!(left, SettingOverrides { min_isr: Some(2), ..SettingOverrides::default() });
-        let all: Vec<StreamSetting> = StreamSetting::NAMES.iter().map(|(setting, _)| *setting).collect();
+        let all: Vec<StreamSetting> = StreamSetting::all().collect();
         assert_eq!(own.without(&all), SettingOverrides::default());
         "min_isr".parse::<StreamSetting>().unwrap_err();
     }

@@ -1,10 +1,10 @@
-//! The settings of a stream that only Kafka's clients set. They have Kafka's names.
+//! The settings of a stream that are stored as text, under the names that Kafka's clients use.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Topic configs by name. The Kafka listener has checked their values. In a change, an empty value removes its config.
+/// Topic configs by name. Their values are checked already. In a change, an empty value removes its config.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicConfigs(BTreeMap<String, String>);
 
@@ -13,7 +13,7 @@ impl TopicConfigs {
     pub const LISTENS: &str = "liftbridge.listens";
     /// `true` while the stream is a copy of a topic in another cluster. Only the bridge writes to it.
     pub const MIRROR: &str = "liftbridge.mirror";
-    /// Why the servers themselves write to a mirror: a restore, an import or a mount. Stored in the metadata.
+    /// Why the servers themselves write to a mirror: a restore, an import, a mount or a link. Stored in the metadata.
     pub const INFLOW: &str = "liftbridge.inflow";
     /// The shortest time before compaction removes a message.
     pub const COMPACTION_LAG_MIN: &str = "min.compaction.lag.ms";
@@ -55,13 +55,17 @@ impl TopicConfigs {
         self.get(Self::MIRROR).unwrap_or(false) || self.has_inflow()
     }
 
-    /// Whether only the servers write to the stream, because it is mounted, or being restored or imported.
+    /// Whether only the servers write to the stream, because it is mounted, linked, or being restored or imported.
     pub fn has_inflow(&self) -> bool {
         self.0.get(Self::INFLOW).is_some_and(|inflow| !inflow.is_empty())
     }
 
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
         self.get(name).map(Duration::from_millis)
+    }
+
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.0.retain(|name, _| keeps(name));
     }
 
     pub(crate) fn changed_by(&self, changes: &Self) -> Self {

@@ -16696,7 +16696,7 @@ pub struct SubjectSettings {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetCheckRequest {
-    /// Topic configs such as `liftbridge.schema.check`.
+    /// Stream settings that are stored as topic configs, such as `liftbridge.schema.check`. An empty value removes one.
     #[prost(map = "string, string", tag = "3")]
     pub configs: ::std::collections::HashMap<
         ::prost::alloc::string::String,

@@ -165,7 +165,9 @@ async fn damage_degrades_the_cluster_and_a_log_that_cannot_be_written_makes_it_u
     assert!(described["partitions"][1]["offline"].is_string() && described["partitions"][0]["offline"].is_null());
     let settings = described["settings"].as_array().unwrap();
     let own: Vec<_> = settings.iter().filter(|setting| setting["own"] == true).map(|own| &own["value"]).collect();
-    assert_eq!((settings.len(), own), (15, vec![&"200".into()]));
+    let shown = liftbridge_types::StreamSettings::default().describe(&Default::default());
+    let general = shown.iter().filter(|it| it.definition.section == liftbridge_types::SettingSection::General);
+    assert_eq!((settings.len(), own), (general.count(), vec![&"200".into()]));
     let described = admin(&server, &["streams", "describe", "orders"]).await.succeeded();
     assert_says(&described, &["active", "offline", "segment-max-bytes", "majority"]);
     let explained = admin(&server, &["partitions", "explain", "orders", "0"]).await.succeeded();

@@ -6,6 +6,7 @@ mod create;
 mod describe;
 mod list;
 mod name;
+mod settings;
 mod truncate;
 
 use clap::Subcommand;

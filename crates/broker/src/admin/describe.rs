@@ -7,7 +7,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{ChangeTimes, Partition as AgreedPartition, Stream};
 use liftbridge_partition::{EventTimes, PartitionStatus, RunState};
-use liftbridge_types::{AppliedSetting, BrokerId, PartitionId};
+use liftbridge_types::{BrokerId, DescribedSetting, PartitionId};
 
 use crate::broker::AdminCalls;
 use crate::errors::DescribeError;
@@ -50,9 +50,9 @@ impl AdminCalls<'_> {
     }
 
     /// The settings that apply to a stream on this broker; `None` = no stream has this name.
-    pub fn stream_settings(self, _request: &Authorized<()>, name: &str) -> Option<Vec<AppliedSetting>> {
+    pub fn stream_settings(self, _request: &Authorized<()>, name: &str) -> Option<Vec<DescribedSetting>> {
         let stream = self.broker.agreed(name)?;
-        Some(self.node.replicas.stream_defaults.applied_to(&stream.overrides))
+        Some(self.node.replicas.stream_defaults.describe(&stream.overrides))
     }
 
     /// One partition, from its leader.

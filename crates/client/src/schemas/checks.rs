@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use liftbridge_proto::v1::{self, set_check_request::Stream};
-use liftbridge_types::{SchemaCheck, SchemaSettings};
+use liftbridge_types::{SchemaCheck, SchemaSettings, TopicConfigs};
 use tonic::Code;
 
 use crate::client::Client;
@@ -24,6 +24,12 @@ impl CheckChanges {
     /// No change.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Any settings that are [stored as topic configs](crate::SettingDefinition::stored_config), as checks are. An
+    /// empty value removes its setting. A server refuses a config that it does not know.
+    pub fn of_configs(configs: &TopicConfigs) -> Self {
+        Self(configs.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
     /// What the stream asks of values.

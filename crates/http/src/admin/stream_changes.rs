@@ -13,7 +13,7 @@ use liftbridge_types::{StreamName, Subject};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::settings::Changes;
+use super::settings::parse_changes;
 use crate::context::Caller;
 use crate::refusal::{Code, Refusal, quoted};
 
@@ -60,9 +60,7 @@ pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> 
     if !subject.is_reachable() {
         return Err(wrong("subject", &"no message can match a subject with something behind its `>`"));
     }
-    let mut overrides = Changes::parse(new.settings)?.set;
-    let configs = overrides.topic_configs.iter().filter(|(_, value)| !value.is_empty());
-    overrides.topic_configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let overrides = parse_changes(new.settings)?.for_new_stream();
     // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
     // it is the whole cluster.
     let is_alone = || {
@@ -91,8 +89,9 @@ pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> 
 /// The parts are changed one after the other. A part that is as wanted is left out, so a client can repeat the request.
 /// A refusal ends it. So partitions, which stay, come late, and settings, which can delete messages, even later.
 pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: Alteration) -> Result<(), Refusal> {
-    let (streams, changes) = (broker.streams(), Changes::parse(wanted.settings)?);
-    let is_altered = changes != Changes::default();
+    let streams = broker.streams();
+    let changes = parse_changes(wanted.settings)?;
+    let is_altered = !changes.is_empty();
     let rights = [
         (wanted.replicas.is_some(), Action::MoveReplicas),
         (is_altered || wanted.partitions.is_some(), Action::AlterStream),

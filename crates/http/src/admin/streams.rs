@@ -10,7 +10,7 @@ use liftbridge_broker::{
 };
 use liftbridge_gate::Need;
 use liftbridge_ingest_formats::time_text;
-use liftbridge_types::{AppliedSetting, BrokerId, StreamSetting};
+use liftbridge_types::{BrokerId, DescribedSetting, StreamSetting};
 use serde_json::{Value, json};
 
 use super::survey::{Survey, TotalLag, summed};
@@ -98,8 +98,8 @@ fn uncounted(partitions: usize) -> Option<String> {
     (partitions > 0).then(|| format!("Partitions that are not counted, for lack of a leader: {partitions}."))
 }
 
-fn retention(applied: &AppliedSetting) -> Option<String> {
-    match applied.setting {
+fn retention(applied: &DescribedSetting) -> Option<String> {
+    match applied.definition.field()? {
         _ if applied.value == "0" => None,
         StreamSetting::RetentionMaxAge | StreamSetting::RetentionMaxBytes => Some(applied.readable()),
         StreamSetting::RetentionMaxMessages => Some(format!("{} messages", applied.value)),
@@ -151,7 +151,7 @@ pub(super) async fn describe(caller: &Caller, name: &str, mut parameters: Parame
         "partition_count": stream.partitions.len(),
         "partitions": page.rows(&stream.partitions, |it| partition(it, uses.get(&it.id).copied())),
         "groups": Vec::from_iter(groups.chain(queues)),
-        "settings": applied.map(|applied| settings::shown(&applied, &agreed.overrides)).unwrap_or_default(),
+        "settings": Vec::from_iter(applied.into_iter().flatten().map(settings::SettingRow::from)),
         "allowed": allowed(caller, Kind::Stream, name),
     });
     survey.missing.extend(uncounted(stream.partitions.len().saturating_sub(uses.len())));

@@ -5,7 +5,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use liftbridge_kafka_codec::ErrorCode;
-use liftbridge_types::{SettingOverrides, StreamCompression, StreamSetting, StreamSettings, Subject, TopicConfigs};
+use liftbridge_types::{
+    SchemaSettings, SettingChanges, SettingDefinition, SettingOverrides, StreamCompression, StreamSetting,
+    StreamSettings, Subject, TopicConfigs,
+};
 
 use super::table::{
     CLEANUP_POLICY, COMPRESSION_TYPE, CONFIGS, Config, LOCAL_RETENTION_MS, MIN_IN_SYNC, REMOTE_COPY_DISABLE,
@@ -129,10 +132,14 @@ impl OwnConfigs {
         self.0.remove(name);
     }
 
-    /// Removes all configs. A mirror stays one, and checks stay on: a tool that replaces all configs does not know
-    /// those.
+    /// Removes all configs. A mirror stays one, and checks and our own settings stay: a tool that replaces all configs
+    /// does not know those.
     pub(crate) fn clear(&mut self) {
-        self.0.retain(|name, _| *name == TopicConfigs::MIRROR || liftbridge_types::SchemaSettings::has_config(name));
+        self.0.retain(|name, _| {
+            *name == TopicConfigs::MIRROR
+                || SchemaSettings::has_config(name)
+                || SettingDefinition::stored_as(name).is_some()
+        });
     }
 
     /// Adds items to a list, or takes them out of it.
@@ -188,34 +195,7 @@ impl OwnConfigs {
 
     /// The settings to change and to remove. All others stay as they are, whatever listener has set them.
     pub(crate) fn changes_since(&self, before: &Self) -> (SettingOverrides, Vec<StreamSetting>) {
-        let (before, after) = (before.overrides(), self.overrides());
-        let (mut changes, mut unset) = (SettingOverrides::default(), Vec::new());
-        macro_rules! compare {
-            ($($field:ident: $setting:ident,)*) => {$(
-                if before.$field != after.$field {
-                    changes.$field = after.$field;
-                    unset.extend(after.$field.is_none().then_some(StreamSetting::$setting));
-                }
-            )*};
-        }
-        compare! {
-            compact_enabled: CompactEnabled,
-            retention_max_age: RetentionMaxAge,
-            retention_max_bytes: RetentionMaxBytes,
-            retention_max_messages: RetentionMaxMessages,
-            segment_max_bytes: SegmentMaxBytes,
-            segment_max_age: SegmentMaxAge,
-            min_isr: MinIsr,
-            compression: Compression,
-            tiered: Tiered,
-            local_retention: LocalRetention,
-        }
-        for Config { name, .. } in CONFIGS {
-            let value: Option<String> = after.topic_configs.get(name);
-            if value != before.topic_configs.get(name) {
-                changes.topic_configs.set(name, &value.unwrap_or_default());
-            }
-        }
-        (changes, unset)
+        let SettingChanges { set, unset, .. } = SettingChanges::between(&before.overrides(), &self.overrides());
+        (set, unset)
     }
 }

@@ -1,26 +1,34 @@
 //! The topic configs that the listener knows, with their values and their defaults.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use liftbridge_broker::topic_config::{
     AFTER_MAX, AFTER_MAX_DEFAULT, BATCH_BYTES_DEFAULT, BEFORE_MAX, DECOMPRESSED_BYTES_MAX, DIFFERENCE_MAX,
     LOG_APPEND_TIME, MAX_MESSAGE_BYTES, TIMESTAMP_TYPE,
 };
-use liftbridge_types::{Codec, SchemaSettings, StreamCompression, StreamSettings, TopicConfigs, minimum_in_sync};
+use liftbridge_types::{
+    Codec, SchemaSettings, SettingDefinition, SettingKind, StreamCompression, StreamSetting, StreamSettings,
+    TopicConfigs, minimum_in_sync,
+};
 
-pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
-pub(super) const COMPRESSION_TYPE: &str = "compression.type";
-pub(super) const LOCAL_RETENTION_MS: &str = "local.retention.ms";
-pub(super) const MIN_IN_SYNC: &str = "min.insync.replicas";
+pub(super) const CLEANUP_POLICY: &str = config_of(StreamSetting::CompactEnabled);
+pub(super) const COMPRESSION_TYPE: &str = config_of(StreamSetting::Compression);
+pub(super) const LOCAL_RETENTION_MS: &str = config_of(StreamSetting::LocalRetention);
+pub(super) const MIN_IN_SYNC: &str = config_of(StreamSetting::MinIsr);
 pub(super) const REMOTE_COPY_DISABLE: &str = "remote.log.copy.disable";
-pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
-pub(super) const RETENTION_BYTES: &str = "retention.bytes";
-pub(super) const RETENTION_MS: &str = "retention.ms";
-pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
-pub(super) const SEGMENT_MS: &str = "segment.ms";
+pub(super) const REMOTE_STORAGE: &str = config_of(StreamSetting::Tiered);
+pub(super) const RETENTION_BYTES: &str = config_of(StreamSetting::RetentionMaxBytes);
+pub(super) const RETENTION_MS: &str = config_of(StreamSetting::RetentionMaxAge);
+pub(super) const SEGMENT_BYTES: &str = config_of(StreamSetting::SegmentMaxBytes);
+pub(super) const SEGMENT_MS: &str = config_of(StreamSetting::SegmentMaxAge);
 
 const TOPIC_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const FOR_EVER: &str = "9223372036854775807";
+
+const fn config_of(setting: StreamSetting) -> &'static str {
+    setting.definition().kafka_config.expect("the table of stream settings names the config")
+}
 
 /// The type of a value, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +63,10 @@ pub(super) enum Values {
     Release,
     /// A list that Kafka's tools set while they move replicas.
     Throttled,
-    /// What this setting of schemas takes.
+    /// What this config of Confluent or Redpanda takes.
     Schema(&'static str),
+    /// What this row of the table of stream settings takes.
+    Setting(&'static SettingDefinition),
 }
 
 impl Values {
@@ -66,7 +76,9 @@ impl Values {
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag | Self::Off => ValueType::Boolean,
-            Self::OneOf(_) | Self::Release | Self::Schema(_) => ValueType::Text,
+            Self::Setting(setting) if setting.kind.is_number() => ValueType::Long,
+            Self::Setting(setting) if setting.kind == SettingKind::Flag => ValueType::Boolean,
+            Self::OneOf(_) | Self::Release | Self::Schema(_) | Self::Setting(_) => ValueType::Text,
             Self::SomeOf(_) | Self::Throttled => ValueType::List,
         }
     }
@@ -104,6 +116,7 @@ impl Values {
                     .then(|| chosen.join(","))
                     .ok_or(format!("some of `{}`", words.join(",")))
             }
+            Self::Setting(setting) => setting.check_config(value).map_err(|rule| format!("valid: {rule}")),
             Self::Schema(name) => {
                 let checked = SchemaSettings::check_config(name, value);
                 checked.map(|()| value.to_owned()).map_err(|rule| format!("valid: {rule}"))
@@ -145,7 +158,16 @@ const fn shared(name: &'static str, broker_name: &'static str, values: Values) -
     Config { broker_name: Some(broker_name), ..config(name, values, "") }
 }
 
-pub(super) const CONFIGS: &[Config] = &[
+/// Kafka's configs, and then the stream settings that are stored as configs.
+pub(super) static CONFIGS: LazyLock<Vec<Config>> = LazyLock::new(|| {
+    let of_settings = SettingDefinition::all().filter_map(|setting| {
+        Some(config(setting.stored_config()?, Values::Setting(setting), setting.config_default()?))
+    });
+    KAFKA_CONFIGS.iter().copied().chain(of_settings).collect()
+});
+
+/// These take the values that Kafka takes. A new setting of ours goes into the table in `liftbridge-types` instead.
+const KAFKA_CONFIGS: &[Config] = &[
     shared(CLEANUP_POLICY, "log.cleanup.policy", Values::SomeOf(&["compact", "delete"])),
     shared(
         COMPRESSION_TYPE,
@@ -173,11 +195,6 @@ pub(super) const CONFIGS: &[Config] = &[
     config(TIMESTAMP_TYPE, Values::OneOf(&["CreateTime", LOG_APPEND_TIME]), "CreateTime"),
     config(TopicConfigs::DIRTY_RATIO_MIN, Values::Ratio, "0.5"),
     config(TopicConfigs::MIRROR, Values::Flag, "false"),
-    of_schemas(SchemaSettings::CHECK, "off"),
-    of_schemas(SchemaSettings::SUBJECT, "%-value"),
-    of_schemas(SchemaSettings::KEY_CHECK, "off"),
-    of_schemas(SchemaSettings::KEY_SUBJECT, "%-key"),
-    of_schemas(SchemaSettings::FAILURES, "refuse"),
     config("confluent.key.schema.validation", Values::Flag, "false"),
     of_schemas("confluent.key.subject.name.strategy", TOPIC_STRATEGY),
     config("redpanda.key.schema.id.validation", Values::Flag, "false"),

@@ -1,30 +1,12 @@
 //! Which settings of its source a stream gets. They are the applied ones, because the servers' defaults may differ.
 
 use liftbridge_proto::v1::LinkPattern;
-use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TopicConfigs};
+use liftbridge_types::{SchemaSettings, SettingDefinition, SettingOverrides, StreamSettings, TopicConfigs};
 
-/// The topic configs that belong to each cluster.
-const LOCAL_CONFIGS: [&str; 4] =
-    [TopicConfigs::MIRROR, TopicConfigs::INFLOW, TopicConfigs::LOCAL_RETENTION_BYTES, "remote.log.copy.disable"];
-
-/// What a source tells. `encryption` is among it, but does not follow.
+/// The settings that a source describes to its mirrors. A mirror does not follow `encryption`. It only needs to know of
+/// it, so that the copy of an encrypted stream is not stored in plain text by mistake.
 pub(crate) fn exported(applied: &StreamSettings) -> SettingOverrides {
-    let configs = applied.topic_configs.iter().filter(|(name, _)| !LOCAL_CONFIGS.contains(name));
-    SettingOverrides {
-        retention_max_bytes: Some(applied.retention_max_bytes.unwrap_or_default()),
-        retention_max_messages: Some(applied.retention_max_messages.unwrap_or_default()),
-        retention_max_age: Some(applied.retention_max_age.unwrap_or_default()),
-        cleaner_interval: Some(applied.cleaner_interval),
-        segment_max_bytes: Some(applied.segment_max_bytes),
-        segment_max_age: Some(applied.segment_max_age.unwrap_or_default()),
-        compact_enabled: Some(applied.compact_enabled),
-        optimistic_concurrency_control: Some(applied.optimistic_concurrency_control),
-        compression: Some(applied.compression),
-        duplicate_window: Some(applied.duplicate_window),
-        encryption: Some(applied.encryption),
-        topic_configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        ..SettingOverrides::default()
-    }
+    SettingOverrides { encryption: Some(applied.encryption), ..applied.for_mirror() }
 }
 
 /// The change that makes `own` follow. `old_name` is the name in the source, if that is another one.
@@ -34,15 +16,16 @@ pub(crate) fn changes_to_follow(
     options: &LinkPattern,
     old_name: Option<&str>,
 ) -> SettingOverrides {
-    let kept = Vec::from_iter(options.own_settings.iter().filter_map(|name| name.parse().ok()));
-    // The source's word is not trusted with the settings of this cluster.
-    let mut changes = exported(&StreamSettings::default().with_overrides(theirs)).without(&kept);
-    changes.encryption = None;
+    // A source must not decide the settings that belong to this cluster, whatever it sends.
+    let mut changes = StreamSettings::default().with_overrides(theirs).for_mirror();
     old_name.inspect(|name| SchemaSettings::keep_subjects(&mut changes.topic_configs, name));
-    for (name, _) in own.topic_configs.iter().filter(|(name, _)| !LOCAL_CONFIGS.contains(name)) {
+    for (name, _) in own.topic_configs.iter().filter(|(name, _)| TopicConfigs::is_mirrored(name)) {
         if changes.topic_configs.get::<String>(name).is_none() {
             changes.topic_configs.set(name, "");
         }
+    }
+    for kept in options.own_settings.iter().filter_map(|name| SettingDefinition::named(name).ok()) {
+        kept.remove_from(&mut changes);
     }
     changes
 }

@@ -1,11 +1,9 @@
 //! The commands for the archive in an object store.
 
 use liftbridge_auth::{AccessChange, Action};
-use liftbridge_types::{
-    ArchivePointer, LeaderEpoch, ObjectId, PartitionId, StreamId, StreamName, StreamSetting, TopicConfigs,
-};
+use liftbridge_types::{ArchivePointer, LeaderEpoch, ObjectId, PartitionId, StreamId, StreamName};
 
-use super::{AlterStream, BrokerLife, Command, CreateStream, PartitionName};
+use super::{BrokerLife, Command, PartitionName};
 use crate::state::{ArchiveLocation, RoundAnswer};
 
 /// The feature level from which a cluster may have an archive.
@@ -91,18 +89,9 @@ pub struct AttachArchive {
     pub is_copied: bool,
 }
 
-/// Whether the command has a setting or an action that an older server would not know.
+/// Whether the command has an action that an older server would not know.
 pub(super) fn names_archive(command: &Command) -> bool {
-    let unsets = |unset: &[StreamSetting]| {
-        unset.iter().any(|setting| matches!(setting, StreamSetting::Tiered | StreamSetting::LocalRetention))
-    };
     match command {
-        Command::AlterStream(AlterStream { unset, .. }) if unsets(unset) => true,
-        Command::CreateStream(CreateStream { overrides, .. })
-        | Command::AlterStream(AlterStream { changes: overrides, .. }) => {
-            let inflow: Option<String> = overrides.topic_configs.get(TopicConfigs::INFLOW);
-            overrides.tiered.is_some() || overrides.local_retention.is_some() || inflow.is_some()
-        }
         Command::ChangeAccess(change) => match &**change {
             AccessChange::AddRules { rules, .. } | AccessChange::RevokeRules { rules, .. } => {
                 rules.iter().any(|rule| rule.actions.has_by_name(Action::ManageArchive))

@@ -5,7 +5,7 @@ use liftbridge_broker::{ElectLeader, GroupPartition, PreferLeader, RemoveMember}
 use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::admin_server::Admin;
-use liftbridge_types::{AppliedSetting, PartitionId};
+use liftbridge_types::{DescribedSetting, PartitionId, SettingSection};
 use tonic::{Request, Response, Status};
 
 use super::admission::{Call, ask};
@@ -249,12 +249,14 @@ impl ApiService {
         let admitted = ask(&caller, Need::on(Action::FetchMetadata, &name))?;
         let settings = self.broker.admin().stream_settings(&admitted, &name);
         let settings = settings.ok_or_else(|| status::not_found("stream not found", "no-stream"))?;
-        let written = |AppliedSetting { setting, value, is_own }| v1::AppliedSetting {
-            name: setting.name().to_owned(),
+        // `SetCheck` describes the checks.
+        let settings = settings.into_iter().filter(|it| it.definition.section != SettingSection::SchemaChecks);
+        let written = |DescribedSetting { definition, value, is_own, .. }| v1::AppliedSetting {
+            name: definition.name.to_owned(),
             value,
             own: is_own,
         };
-        Ok(v1::StreamSettingsResponse { settings: settings.into_iter().map(written).collect() })
+        Ok(v1::StreamSettingsResponse { settings: settings.map(written).collect() })
     }
 
     async fn on_trim_partition(

@@ -8,8 +8,8 @@ use liftbridge_proto::v1::{self, get_schema_request::Name, set_check_request::St
 use liftbridge_schemas::confluent::ConfigJson;
 use liftbridge_schemas::{Change, Code, Imported, Mode, Outcome, Registration, RegistryError, TEXT_BYTES_MAX};
 use liftbridge_types::{
-    SchemaDefinition, SchemaName, SchemaReference, SchemaSettings, SchemaType, SettingOverrides, SubjectVersion,
-    TopicConfigs,
+    SchemaDefinition, SchemaName, SchemaReference, SchemaSettings, SchemaType, SettingDefinition, SettingOverrides,
+    SubjectVersion, TopicConfigs,
 };
 use tonic::{Request, Response, Status};
 
@@ -177,14 +177,9 @@ impl ApiService {
 
     async fn on_set_check(&self, call: Call<v1::SetCheckRequest>) -> Result<v1::StreamChecks, Status> {
         let (caller, v1::SetCheckRequest { stream, configs }) = call.into_parts();
-        for (name, value) in
-            configs.iter().filter(|(name, value)| !value.is_empty() || !SchemaSettings::has_config(name))
-        {
-            let checked = SchemaSettings::check_config(name, value);
-            checked.map_err(|error| status::invalid(&format!("`{name:.100}`: {error}")))?;
-        }
+        let configs: TopicConfigs = configs.into_iter().map(checked_config).collect::<Result<_, _>>()?;
         let (is_question, streams) = (configs.is_empty(), self.broker.streams());
-        let topic_configs = SchemaSettings::change_to(&TopicConfigs::from_iter(configs));
+        let topic_configs = SchemaSettings::change_to(&configs);
         let (name, action) = match stream.ok_or_else(|| status::invalid(&"the request names no stream"))? {
             Stream::Name(name) if is_question => (name, Action::FetchMetadata),
             Stream::Name(name) => {
@@ -213,4 +208,16 @@ impl ApiService {
             configs: checks.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         })
     }
+}
+
+/// A config of `SetCheck` as it is stored. An empty value removes it.
+fn checked_config((name, value): (String, String)) -> Result<(String, String), Status> {
+    let invalid = |reason: &dyn std::fmt::Display| status::invalid(&format!("`{name:.100}`: {reason}"));
+    let setting = SettingDefinition::stored_as(&name);
+    let stored = match setting {
+        _ if value.is_empty() && (setting.is_some() || SchemaSettings::has_config(&name)) => value,
+        Some(setting) => setting.check_config(&value).map_err(|error| invalid(&error))?,
+        None => SchemaSettings::check_config(&name, &value).map(|()| value).map_err(|error| invalid(&error))?,
+    };
+    Ok((name, stored))
 }

@@ -1,12 +1,12 @@
 //! `streams alter`, `streams delete`, `streams pause` and `streams set-readonly`.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use liftbridge_client::{Client, PartitionId, Partitions, ReplicaChange, SettingOverrides, StreamSetting};
+use liftbridge_client::{Client, PartitionId, Partitions, ReplicaChange, SettingDefinition};
 use serde::Serialize;
 
-use super::checks::{CheckArguments, warn_of_refusals};
-use super::create::SettingArguments;
+use super::checks::warn_of_refusals;
 use super::name::StreamNameArguments;
+use super::settings::SettingArguments;
 use crate::confirmation::TerminalConfirmationArguments;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -20,8 +20,9 @@ pub(crate) struct AlterArguments {
     settings: SettingArguments,
     /// Go by the servers' configuration again in these settings; repeat it, or separate them by commas.
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
-    #[arg(value_parser = PossibleValuesParser::new(StreamSetting::names()).try_map(|name| name.parse::<StreamSetting>()))]
-    unset: Vec<StreamSetting>,
+    #[arg(value_parser = PossibleValuesParser::new(SettingDefinition::all().map(|it| it.name))
+        .try_map(|name| SettingDefinition::named(&name)))]
+    unset: Vec<&'static SettingDefinition>,
     /// Set the number of replicas of each partition. Surplus replicas are removed once the others have caught up.
     #[arg(long, value_name = "NUMBER")]
     replication_factor: Option<u32>,
@@ -29,8 +30,6 @@ pub(crate) struct AlterArguments {
     /// earlier ones with the same key.
     #[arg(long, value_name = "NUMBER")]
     partitions: Option<u32>,
-    #[command(flatten)]
-    checks: CheckArguments,
 }
 
 #[derive(Debug, clap::Args)]
@@ -78,15 +77,19 @@ struct ChangedView<'a> {
 }
 
 pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let changes = SettingOverrides::from(arguments.settings);
-    let are_changed = changes != SettingOverrides::default() || !arguments.unset.is_empty();
-    let checks = arguments.checks.changes();
-    if !are_changed && checks.is_none() && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
+    let mut settings = arguments.settings;
+    for setting in arguments.unset {
+        settings.changes.reset(setting);
+    }
+    if settings.changes.is_empty() && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
         return Err(Failure::Usage("name a setting to change, see `streams alter --help`".to_owned()));
     }
-    // First, so that a server without schemas changes nothing.
-    if let Some(checks) = checks {
-        client.alter_stream_checks(arguments.name.get(), checks).await?;
+    let has_checks = settings.has_checks();
+    // First, so that an older server changes nothing.
+    if let Some(configs) = settings.take_configs() {
+        client.alter_stream_checks(arguments.name.get(), configs).await?;
+    }
+    if has_checks {
         warn_of_refusals(client, arguments.name.get()).await;
     }
     if let Some(factor) = arguments.replication_factor {
@@ -96,8 +99,8 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
     if let Some(partitions) = arguments.partitions {
         client.add_partitions(arguments.name.get(), partitions).await?;
     }
-    if are_changed {
-        client.alter_stream(arguments.name.get(), changes, &arguments.unset).await?;
+    if !settings.changes.is_empty() {
+        client.alter_stream(arguments.name.get(), settings.changes.set, &settings.changes.unset).await?;
     }
     report(arguments.name.get(), "altered", output)
 }

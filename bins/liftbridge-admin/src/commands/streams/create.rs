@@ -8,8 +8,9 @@ use liftbridge_client::{
 };
 use serde::Serialize;
 
-use super::checks::{CheckArguments, warn_of_refusals};
+use super::checks::warn_of_refusals;
 use super::name::StreamNameArguments;
+use super::settings::SettingArguments;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
@@ -35,70 +36,6 @@ pub(crate) struct CreateArguments {
     replication_factor: Option<ReplicationFactor>,
     #[command(flatten)]
     settings: SettingArguments,
-    #[command(flatten)]
-    checks: CheckArguments,
-}
-
-/// Settings that are not given come from the server's configuration. Limits take -1 for none as well as 0.
-#[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Settings of the stream")]
-pub(super) struct SettingArguments {
-    /// Most bytes a partition keeps, as in 10GiB; 0 lifts the limit.
-    #[arg(long, value_parser = values::size_limit, allow_hyphen_values = true, value_name = "SIZE")]
-    retention_max_bytes: Option<u64>,
-    /// Most messages a partition keeps; 0 lifts the limit.
-    #[arg(long, value_parser = values::count_limit::<u64>, allow_hyphen_values = true, value_name = "COUNT")]
-    retention_max_messages: Option<u64>,
-    /// How long messages are kept, as in 7days; 0 lifts the limit.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    retention_max_age: Option<Duration>,
-    /// How often retention runs, as in 5min; at least 1 s.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    cleaner_interval: Option<Duration>,
-    /// Size at which a new log file is begun, as in 256MiB.
-    #[arg(long, value_parser = values::size_limit, allow_hyphen_values = true, value_name = "SIZE")]
-    segment_max_bytes: Option<u64>,
-    /// Age at which a new log file is begun, as in 1day.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    segment_max_age: Option<Duration>,
-    /// Keep only the newest message of each key.
-    #[arg(long, value_name = "BOOL")]
-    compact_enabled: Option<bool>,
-    /// Workers that compaction may use; a server may go by its own configuration.
-    #[arg(long, value_parser = values::count_limit::<u32>, allow_hyphen_values = true, value_name = "COUNT")]
-    compact_max_goroutines: Option<u32>,
-    /// Pause a partition after so long without a publish, as in 1h; 0 never does.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    auto_pause_time: Option<Duration>,
-    /// Do not pause a partition by itself while it is being read.
-    #[arg(long, value_name = "BOOL")]
-    auto_pause_disable_if_subscribers: Option<bool>,
-    /// Fewest in-sync replicas that may commit a message.
-    #[arg(long, value_parser = values::count_limit::<u32>, allow_hyphen_values = true, value_name = "COUNT")]
-    min_isr: Option<u32>,
-    /// Refuse publishes that do not name the offset they expect.
-    #[arg(long, value_name = "BOOL")]
-    optimistic_concurrency_control: Option<bool>,
-    /// Encrypt messages at rest.
-    #[arg(long, value_name = "BOOL")]
-    encryption: Option<bool>,
-    /// Compress messages at rest and between servers: none, snappy, lz4, gzip or zstd, the last two also with a
-    /// level, as in zstd:1, or producer: as each publisher wants it.
-    #[arg(long, value_name = "CODEC")]
-    compression: Option<StreamCompression>,
-    /// When messages are forced to disk: commit (before they count as committed), never, or a time such as 100ms.
-    #[arg(long, value_name = "POLICY")]
-    sync: Option<SyncPolicy>,
-    /// For how long a message with the id of a stored one is not stored again, as in 10min; at most 24h. 0 never
-    /// compares ids.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    duplicate_window: Option<Duration>,
-    /// Move older messages to the object store. This needs `storage.tiered.enabled` on the servers.
-    #[arg(long, value_name = "BOOL")]
-    tiered: Option<bool>,
-    /// How long archived messages stay on the servers' disks, as in 24h; 0 keeps them as long as the stream does.
-    #[arg(long, value_parser = values::time_limit, allow_hyphen_values = true, value_name = "TIME")]
-    local_retention: Option<Duration>,
 }
 
 #[derive(Debug, Serialize)]
@@ -110,10 +47,12 @@ struct CreatedView<'a> {
 }
 
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let CreateArguments { name, subject, group, partitions, replication_factor, settings, checks } = arguments;
-    let (name, checks) = (name.get(), checks.changes());
-    let is_checked = checks.is_some();
-    let mut stream = NewStream::new(name).group(group).partitions(partitions).settings(settings.into());
+    let CreateArguments { name, subject, group, partitions, replication_factor, mut settings } = arguments;
+    let name = name.get();
+    let is_checked = settings.has_checks();
+    let checks = settings.take_configs();
+    let mut stream =
+        NewStream::new(name).group(group).partitions(partitions).settings(settings.changes.for_new_stream());
     if let Some(subject) = subject {
         stream = stream.subject(subject);
     }
@@ -171,32 +110,6 @@ fn replication_factor(text: &str) -> Result<ReplicationFactor, String> {
     }
 }
 
-impl From<SettingArguments> for SettingOverrides {
-    fn from(given: SettingArguments) -> Self {
-        Self {
-            retention_max_bytes: given.retention_max_bytes,
-            retention_max_messages: given.retention_max_messages,
-            retention_max_age: given.retention_max_age,
-            cleaner_interval: given.cleaner_interval,
-            segment_max_bytes: given.segment_max_bytes,
-            segment_max_age: given.segment_max_age,
-            compact_max_goroutines: given.compact_max_goroutines,
-            compact_enabled: given.compact_enabled,
-            auto_pause_time: given.auto_pause_time,
-            auto_pause_disable_if_subscribers: given.auto_pause_disable_if_subscribers,
-            min_isr: given.min_isr,
-            optimistic_concurrency_control: given.optimistic_concurrency_control,
-            encryption: given.encryption,
-            compression: given.compression,
-            sync: given.sync,
-            duplicate_window: given.duplicate_window,
-            tiered: given.tiered,
-            local_retention: given.local_retention,
-            topic_configs: Default::default(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -224,7 +137,7 @@ mod tests {
         ];
         let settings = |value: &str| {
             let line = limits.iter().flat_map(|limit| [*limit, value]);
-            SettingOverrides::from(CommandLine::try_parse_from(["create"].into_iter().chain(line)).unwrap().settings)
+            CommandLine::try_parse_from(["create"].into_iter().chain(line)).unwrap().settings.changes.set
         };
         assert_eq!(settings("-1"), settings("0"));
         assert_eq!(settings("0").retention_max_messages, Some(0));

@@ -1,6 +1,6 @@
 //! `streams describe`: shows a stream with its partitions, as their leaders report them.
 
-use liftbridge_client::{AppliedSetting, Client, ClusterSurvey, EventTimes, PartitionInfo, StreamInfo, TroubledPage};
+use liftbridge_client::{Client, ClusterSurvey, DescribedSetting, EventTimes, PartitionInfo, StreamInfo, TroubledPage};
 use serde::Serialize;
 
 use super::checks::ChecksView;
@@ -77,7 +77,7 @@ pub(super) async fn run(arguments: &DescribeArguments, client: &Client, output: 
     // A user who may read the stream may lack the permission for this.
     let survey = client.survey_cluster(EVERYTHING).await.ok();
     // A server of an older version does not support these requests.
-    let settings = client.stream_settings(name).await.ok();
+    let settings = client.describe_stream_settings(name).await.ok();
     let schemas = client.stream_checks(name).await.ok().map(ChecksView::of);
     let description = DescriptionView { schemas, ..DescriptionView::of(stream, survey.as_ref(), settings) };
     output.result(&description, || description.text())
@@ -109,7 +109,7 @@ fn offline(survey: &ClusterSurvey, stream: &str, partition: &PartitionInfo) -> O
 }
 
 impl DescriptionView {
-    fn of(stream: StreamInfo, survey: Option<&ClusterSurvey>, settings: Option<Vec<AppliedSetting>>) -> Self {
+    fn of(stream: StreamInfo, survey: Option<&ClusterSurvey>, settings: Option<Vec<DescribedSetting>>) -> Self {
         let offline = |partition: &PartitionInfo| survey.and_then(|survey| offline(survey, &stream.name, partition));
         let partitions = stream.partitions.iter().map(|partition| (partition.clone(), offline(partition)));
         let partitions = partitions.map(|(partition, offline)| PartitionView::of(partition, offline)).collect();
@@ -138,9 +138,9 @@ impl DescriptionView {
 }
 
 impl SettingView {
-    fn of(applied: AppliedSetting) -> Self {
+    fn of(applied: DescribedSetting) -> Self {
         let readable = applied.readable();
-        Self { name: applied.setting.name(), value: applied.value, readable, own: applied.is_own }
+        Self { name: applied.definition.name, value: applied.value, readable, own: applied.is_own }
     }
 
     fn cells(&self) -> Vec<String> {

@@ -21,6 +21,12 @@ pub(crate) struct TerminalConfirmationArguments {
     yes: bool,
 }
 
+/// `--yes` for a command that removes or moves something and has never asked. A question would stop the scripts that
+/// run it at a terminal, and users should not have to remember which commands take the flag.
+pub(crate) fn optional_yes() -> clap::Arg {
+    clap::Arg::new("yes").long("yes").action(clap::ArgAction::SetTrue).help("Not needed: this command does not ask")
+}
+
 impl ConfirmationArguments {
     /// Whether the user has not confirmed yet.
     pub(crate) fn asks(self) -> bool {

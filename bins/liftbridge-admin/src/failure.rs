@@ -319,6 +319,7 @@ impl Failure {
             }
             Self::Incompatible { .. } => Some("`liftbridge-admin schemas config` shows and changes its level"),
             Self::NoActivity => Some("set `activity.stream.enabled: true` on its servers"),
+            Self::BeyondEnd { .. } => Some("a number alone is an offset: a Unix time needs `time:` in front"),
             Self::PausedTimes { .. } => Some("without --dry-run it is woken"),
             Self::NoLeader { partition: _ } => Some("`liftbridge-admin partitions explain` tells why"),
             Self::NoSuchGroup { .. } | Self::NoPositions { .. } => {

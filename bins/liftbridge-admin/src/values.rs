@@ -1,13 +1,14 @@
 //! Parses and prints values of the command line: sizes, times, positions, headers.
 
 use std::io::{self, Write};
-use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use liftbridge_client::{AckPolicy, Offset, PartitionId, Start, Stop, Timestamp};
 pub(crate) use liftbridge_ingest_formats::time_text;
 pub(crate) use liftbridge_types::parse_size as size;
-use liftbridge_types::{InvalidDuration, InvalidSize, InvalidTime, WrittenTime, parse_duration, parse_time};
+use liftbridge_types::{
+    InvalidDuration, InvalidPosition, InvalidSize, InvalidTime, LogPosition, WrittenTime, parse_duration, parse_time,
+};
 
 use crate::output::printable;
 
@@ -61,73 +62,61 @@ pub(crate) fn ack_policy_name(policy: AckPolicy) -> &'static str {
     }
 }
 
+/// Reads a position in a partition.
+pub(crate) fn position(text: &str) -> Result<LogPosition, InvalidPosition> {
+    let written = LogPosition::parse(text, now())?;
+    if let LogPosition::Time(time) = written.position
+        && written.is_zone_assumed
+    {
+        tell_assumed_zone(text, time);
+    }
+    Ok(written.position)
+}
+
 /// Reads the position at which to begin.
-pub(crate) fn start(text: &str) -> Result<Start, String> {
-    match text {
-        "earliest" => Ok(Start::Earliest),
-        "latest" => Ok(Start::Latest),
-        "new" => Ok(Start::NewOnly),
-        _ => match point(text, "earliest, latest, new")? {
-            Point::Offset(offset) => Ok(Start::Offset(offset)),
-            Point::Time(time) => Ok(Start::Time(time)),
-        },
+pub(crate) fn start(text: &str) -> Result<Start, InvalidPosition> {
+    position(text).and_then(start_at)
+}
+
+/// Where a subscription begins that reads from a position.
+pub(crate) fn start_at(position: LogPosition) -> Result<Start, InvalidPosition> {
+    match position {
+        LogPosition::Earliest => Ok(Start::Earliest),
+        LogPosition::Latest => Ok(Start::Latest),
+        LogPosition::End => Ok(Start::NewOnly),
+        LogPosition::Offset(offset) => Ok(Start::Offset(offset)),
+        LogPosition::Time(time) => Ok(Start::Time(time)),
+        _ => Err(InvalidPosition::Unreadable),
     }
 }
 
-/// Reads the position at which to end.
+/// Reads the position at which to end. The message there is the last one.
 pub(crate) fn stop(text: &str) -> Result<Stop, String> {
-    match text {
-        "latest" => Ok(Stop::Latest),
-        _ => match point(text, "latest")? {
-            Point::Offset(offset) => Ok(Stop::Offset(offset)),
-            Point::Time(time) => Ok(Stop::Time(time)),
-        },
+    match position(text).map_err(|error| error.to_string())? {
+        LogPosition::Latest | LogPosition::End => Ok(Stop::Latest),
+        LogPosition::Offset(offset) => Ok(Stop::Offset(offset)),
+        LogPosition::Time(time) => Ok(Stop::Time(time)),
+        _ => Err("a read cannot end at the start: `subscribe --reverse` reads back to it without --to".to_owned()),
     }
-}
-
-/// A position given by an offset or a time, not by the word for an end of the log.
-enum Point {
-    Offset(Offset),
-    Time(Timestamp),
-}
-
-/// Reads `offset:N` or `time:TIME`. A time needs the prefix `time:` only if it could be read as an offset.
-fn point(text: &str, words: &str) -> Result<Point, String> {
-    if let Some(number) = text.strip_prefix("offset:") {
-        return offset(number).map(Point::Offset);
-    }
-    if let Some(time) = text.strip_prefix("time:") {
-        return timestamp(time).map(Point::Time).map_err(|error| error.to_string());
-    }
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(format!("a number is an offset or a time: write offset:{text} or time:{text}"));
-    }
-    timestamp(text).map(Point::Time).map_err(|error| match error {
-        InvalidTime::Unreadable => {
-            format!("it is {words}, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC) or -1h")
-        }
-        error => error.to_string(),
-    })
 }
 
 /// Reads an offset.
-pub(crate) fn offset(text: &str) -> Result<Offset, String> {
-    // Offsets in the API are signed 64-bit numbers.
-    text.parse::<i64>()
-        .ok()
-        .and_then(|number| u64::try_from(number).ok())
-        .map(Offset::new)
-        .ok_or_else(|| "offsets are numbers from 0".to_owned())
+pub(crate) fn offset(text: &str) -> Result<Offset, InvalidPosition> {
+    LogPosition::parse_offset(text)
 }
 
 /// Reads a time. If the text names no time zone, UTC is assumed, and the user is told the resulting time.
 pub(crate) fn timestamp(text: &str) -> Result<Timestamp, InvalidTime> {
-    let WrittenTime { time, is_zone_assumed } = parse_time(text, now())?;
+    let WrittenTime { time, is_zone_assumed } = parse_time(text.strip_prefix("time:").unwrap_or(text), now())?;
     if is_zone_assumed {
-        // If standard error is closed, there is no user to tell.
-        let _ = writeln!(io::stderr(), "`{}` names no time zone: taken for {}", printable(text), time_text(time));
+        tell_assumed_zone(text, time);
     }
     Ok(time)
+}
+
+fn tell_assumed_zone(text: &str, time: Timestamp) {
+    // If standard error is closed, there is no user to tell.
+    let _ = writeln!(io::stderr(), "`{}` names no time zone: taken for {}", printable(text), time_text(time));
 }
 
 /// The current time.
@@ -152,12 +141,7 @@ mod tests {
         assert_eq!(start("2013-01-01T07:00:00.5+01:00"), Ok(Start::Time(time)));
         assert_eq!(start("time:1357020000.5"), Ok(Start::Time(time)));
         assert!(matches!(start("-1h"), Ok(Start::Time(_))));
-        for text in ["7", "1357020000"] {
-            assert!(
-                start(text).is_err_and(|error| error.contains(&format!("offset:{text} or time:{text}"))),
-                "{text:?}"
-            );
-        }
+        assert_eq!(start("1357020000"), Ok(Start::Offset(Offset::new(1_357_020_000))));
         for text in ["", "offset", "offset:-1", "offset:x", "time:", "time:yesterday", "EARLIEST"] {
             assert!(start(text).is_err(), "{text:?}");
         }

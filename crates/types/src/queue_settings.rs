@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::log_position::LogPosition;
 use crate::{StreamName, TimeText, Timestamp, duration_text, parse_duration, parse_time};
 
 const LOCKS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(12);
@@ -185,17 +186,33 @@ fn delays(text: &str) -> Option<Vec<Duration>> {
 }
 
 impl QueueStart {
-    /// Reads `earliest`, `new`, a date with its time, or a duration with `-` in front.
+    /// Reads a [`LogPosition`] that means the same in every stream: all but `latest` and offsets. So a number alone is
+    /// a Unix time here, and `-1h` counts from the moment at which the queue gets a stream.
     pub fn parse(text: &str) -> Option<Self> {
-        match (text, text.strip_prefix('-')) {
-            ("earliest", _) => Some(Self::Earliest),
-            ("new", _) => Some(Self::New),
-            (_, Some(ago)) => parse_duration(ago).ok().map(Self::Ago),
-            _ => {
-                // A text whose meaning depends on the present time is none of these.
-                let [one, other] = [Timestamp::EPOCH, Timestamp::MAX].map(|now| parse_time(text, now).ok());
-                one.filter(|_| one == other).map(|written| Self::Time(written.time))
-            }
+        if let Some(ago) = text.strip_prefix('-') {
+            return parse_duration(ago).ok().map(Self::Ago);
+        }
+        let position_at = |now| match parse_time(text, now) {
+            Ok(written) => Some(LogPosition::Time(written.time)),
+            Err(_) => LogPosition::parse(text, now).ok().map(|written| written.position),
+        };
+        match position_at(Timestamp::EPOCH)? {
+            // Every server must read a stored text in the same way, whatever the time is.
+            position if Some(position) != position_at(Timestamp::MAX) => None,
+            LogPosition::Earliest => Some(Self::Earliest),
+            LogPosition::End => Some(Self::New),
+            LogPosition::Time(time) => Some(Self::Time(time)),
+            LogPosition::Latest | LogPosition::Offset(_) => None,
+        }
+    }
+
+    /// The position that it means at this moment.
+    pub fn position_at(self, now: Timestamp) -> LogPosition {
+        match self {
+            Self::Earliest => LogPosition::Earliest,
+            Self::New => LogPosition::End,
+            Self::Time(time) => LogPosition::Time(time),
+            Self::Ago(ago) => LogPosition::Time(now.minus(ago)),
         }
     }
 }

@@ -14,6 +14,7 @@ use serde_json::json;
 pub(super) use self::list::{RuleView, rule_table};
 use super::changed;
 use crate::arguments::ConnectionArguments;
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::program::Program;
@@ -24,6 +25,7 @@ pub(crate) enum AclCommand {
     #[command(after_long_help = change::actions_help())]
     Add(change::RuleArguments),
     /// Remove rules. Name them exactly as they were added.
+    #[command(arg = optional_yes())]
     Remove(change::RuleArguments),
     /// Show the rules.
     List(list::ListArguments),

@@ -23,7 +23,7 @@ pub(crate) enum ActivityCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct TailArguments {
     /// How many.
-    #[arg(long, value_name = "COUNT", default_value = "20")]
+    #[arg(long, visible_alias = "limit", value_name = "COUNT", default_value = "20")]
     last: u64,
     /// Keep showing new events.
     #[arg(long)]

@@ -7,6 +7,7 @@ use liftbridge_client::{Client, TroubledPage};
 use liftbridge_types::readable_size;
 use serde::Serialize;
 
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Output, printable};
 pub(super) use uploads::Uploads;
@@ -24,6 +25,7 @@ pub(crate) enum ArchiveCommand {
         read: bool,
     },
     /// Delete the objects that no stream, catalogue or backup refers to. The controller does this once a day.
+    #[command(arg = optional_yes())]
     Sweep,
 }
 

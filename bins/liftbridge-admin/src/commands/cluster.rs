@@ -16,6 +16,7 @@ use clap::Subcommand;
 use liftbridge_client::{Client, ReplicaChange};
 
 use crate::commands::replica_moves::{self, MoveArguments};
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -40,10 +41,13 @@ pub(crate) enum ClusterCommand {
     #[command(verbatim_doc_comment)]
     Health(troubled::TroubledArguments),
     /// Move all replicas off a server and assign it no new ones. Use this before removing it.
+    #[command(arg = optional_yes())]
     Drain(drain::DrainArguments),
     /// Move replicas to servers that have fewer than others. Use this after adding servers.
+    #[command(arg = optional_yes())]
     Rebalance(MoveArguments),
     /// Remove a server that will never come back. Other servers take over its replicas.
+    #[command(arg = optional_yes())]
     Remove(remove::RemoveArguments),
     /// Move the leaderships off a server, while its replicas stay and keep up.
     #[command(subcommand)]

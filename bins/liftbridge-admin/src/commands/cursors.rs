@@ -4,6 +4,7 @@ use clap::Subcommand;
 use liftbridge_client::{Client, Offset, PartitionId, PartitionName, group_of_cursor};
 use serde::Serialize;
 
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Format, Output};
 use crate::values;
@@ -13,6 +14,7 @@ pub(crate) enum CursorsCommand {
     /// Show where a cursor is.
     Get(CursorArguments),
     /// Set a cursor, by custom to the offset of the last message that was processed.
+    #[command(arg = optional_yes())]
     Set {
         #[command(flatten)]
         cursor: CursorArguments,
@@ -21,6 +23,7 @@ pub(crate) enum CursorsCommand {
         offset: Offset,
     },
     /// Forget a cursor.
+    #[command(arg = optional_yes())]
     Delete(CursorArguments),
 }
 

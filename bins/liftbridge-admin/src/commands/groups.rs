@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, Offset, PartitionName};
 
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Output, note, printable};
 
@@ -27,8 +28,10 @@ pub(crate) enum GroupsCommand {
     /// Show how much a group has still to process.
     Lag(lag::LagArguments),
     /// Have a group without members go on somewhere else.
+    #[command(arg = optional_yes())]
     Seek(seek::SeekArguments),
     /// Forget how far a group without members has come.
+    #[command(arg = optional_yes())]
     Delete(seek::DeleteArguments),
 }
 

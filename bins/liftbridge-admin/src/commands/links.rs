@@ -10,7 +10,7 @@ use liftbridge_client::{Client, LinkChange, LinkChanged, LinkOptions, LinkTarget
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::confirmation::ConfirmationArguments;
+use crate::confirmation::{ConfirmationArguments, optional_yes};
 use crate::failure::Failure;
 use crate::output::{Output, printable};
 use crate::values;
@@ -39,6 +39,7 @@ pub(crate) enum LinksCommand {
         rate: Option<u64>,
     },
     /// Remove a link, or one of its patterns. Merges end. Mirrors stay read-only until `links takeover`.
+    #[command(arg = optional_yes())]
     Remove {
         /// The link.
         link: String,
@@ -67,6 +68,7 @@ pub(crate) enum LinksCommand {
     /// Show the state and the lag of each linked stream, and what to do.
     Status,
     /// Make mirrors writable, and their sources mirrors. Nothing is lost. Needs a link in each direction.
+    #[command(arg = optional_yes())]
     Switch {
         #[command(flatten)]
         named: Named,
@@ -85,8 +87,10 @@ pub(crate) enum LinksCommand {
         confirmation: ConfirmationArguments,
     },
     /// Make streams mirrors of the linked cluster that has taken them over.
+    #[command(arg = optional_yes())]
     Rejoin(Named),
     /// Go on after missed messages, a wrong clock, or a merge whose source has parted or was created again.
+    #[command(arg = optional_yes())]
     Accept(Named),
     /// Delete mirrors here, and copy them anew.
     Reset {

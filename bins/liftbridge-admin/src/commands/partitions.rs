@@ -9,6 +9,7 @@ mod producers;
 use clap::Subcommand;
 use liftbridge_client::{Client, Offset, PartitionId, PartitionInfoError, PartitionName, RouteError};
 
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::Output;
 pub(super) use explain::explain_one;
@@ -21,8 +22,10 @@ pub(crate) enum PartitionsCommand {
     /// List the idempotent producers of a partition, and count its message ids.
     Producers(producers::ProducersArguments),
     /// Move a partition to other servers. The old ones leave once the new ones have every message.
+    #[command(arg = optional_yes())]
     Assign(assign::AssignArguments),
     /// Have a server lead a partition: within seconds if it is in sync, and from now on whenever it is.
+    #[command(arg = optional_yes())]
     Prefer(prefer::PreferArguments),
     /// Have a server lead a partition without a leader. Committed messages that this server lacks are lost.
     Elect(elect::ElectArguments),

@@ -5,7 +5,7 @@ mod describe;
 mod work;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, Offset, PartitionId, QueueChanges, QueueSeek, QueueStart};
+use liftbridge_client::{Client, LogPosition, Offset, PartitionId, QueueChanges, QueueSeek, QueueStart};
 use serde_json::json;
 
 use crate::confirmation::ConfirmationArguments;
@@ -85,7 +85,8 @@ pub(crate) struct SettingArguments {
     /// The delay after each failed try; the last one repeats. A new queue has 1s,10s,1m,10m.
     #[arg(long, value_name = "TIMES")]
     retry: Option<String>,
-    /// Where it begins in a stream that it gets: earliest, new, or a time such as -1h. A new queue has earliest.
+    /// Where it begins in a stream that it gets: earliest or start, new or end, or a time such as -1h. A new queue has
+    /// earliest.
     #[arg(long, value_parser = start, allow_hyphen_values = true)]
     start: Option<QueueStart>,
     /// With read_uncommitted, it also gives the messages of open and aborted transactions.
@@ -123,10 +124,13 @@ pub(crate) struct SeekArguments {
 }
 
 fn start(text: &str) -> Result<QueueStart, String> {
-    let time = || {
-        values::timestamp(text).map(QueueStart::Time).map_err(|error| format!("it is earliest, new or a time: {error}"))
-    };
-    QueueStart::parse(text).map_or_else(time, Ok)
+    if let Some(start) = QueueStart::parse(text) {
+        return Ok(start);
+    }
+    match values::position(text).map_err(|error| error.to_string())? {
+        LogPosition::Time(time) => Ok(QueueStart::Time(time)),
+        _ => Err("a queue starts at earliest, new or a time: `queues seek` moves it to a single message".to_owned()),
+    }
 }
 
 fn position(text: &str) -> Result<QueueSeek, String> {

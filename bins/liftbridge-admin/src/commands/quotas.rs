@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::changed;
 use crate::arguments::ConnectionArguments;
+use crate::confirmation::optional_yes;
 use crate::failure::{Failure, warn};
 use crate::output::{Output, table};
 use crate::values;
@@ -28,6 +29,7 @@ pub(crate) enum QuotasCommand {
         limits: LimitArguments,
     },
     /// Remove limits of a holder.
+    #[command(arg = optional_yes())]
     Remove {
         #[command(flatten)]
         holder: HolderArguments,

@@ -5,6 +5,7 @@ use liftbridge_client::{Access, RoleInfo, RoleMember};
 use serde::Serialize;
 
 use super::changed;
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Output, table};
 
@@ -20,6 +21,7 @@ pub(crate) enum RolesCommand {
         members: Vec<RoleMember>,
     },
     /// Remove members from a role, or the whole role. Its rules stay.
+    #[command(arg = optional_yes())]
     Remove {
         /// Name of the role.
         #[arg(value_parser = role_name)]

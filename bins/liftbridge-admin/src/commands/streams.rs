@@ -13,6 +13,7 @@ use clap::Subcommand;
 use liftbridge_client::Client;
 
 use super::restore;
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -25,6 +26,7 @@ pub(crate) enum StreamsCommand {
     /// Show a stream's partitions and settings.
     Describe(describe::DescribeArguments),
     /// Change settings of a stream. Settings that are not given stay unchanged.
+    #[command(arg = optional_yes())]
     Alter(change::AlterArguments),
     /// Remove the oldest messages of a partition for good, whatever retention would keep.
     Truncate(truncate::TruncateArguments),

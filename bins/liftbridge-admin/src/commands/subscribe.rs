@@ -8,7 +8,7 @@ use std::task::Poll;
 use futures_util::stream::{poll_fn, select_all};
 use futures_util::{Stream, StreamExt};
 use liftbridge_client::{
-    Client, Offset, PartitionId, ReceivedMessage, Start, Stop, Subscribe, SubscribeError, Subscription,
+    Client, Offset, PartitionId, PartitionName, ReceivedMessage, Start, Stop, Subscribe, SubscribeError, Subscription,
 };
 
 use crate::arguments::ConnectionArguments;
@@ -32,11 +32,11 @@ pub(crate) struct SubscribeArguments {
     /// Read only this partition. Without --follow, all partitions are read one after the other.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
-    /// Where to begin: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24
-    /// (UTC), time:1798106400 or -1h. Default: earliest; with --reverse, latest.
+    /// Where to begin: earliest or start, latest, new or end, an offset, or a time such as 2026-12-24T10:00:00+01:00,
+    /// 2026-12-24 (UTC), time:1798106400 or -1h. Default: earliest; with --reverse, latest.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION")]
     from: Option<Start>,
-    /// Where to end: latest, offset:N, or a time as for --from. Default: the newest message there is now; with
+    /// Where to end: latest or end, an offset, or a time as for --from. Default: the newest message there is now; with
     /// --follow, never; with --reverse, the oldest.
     #[arg(long, value_parser = values::stop, allow_hyphen_values = true, value_name = "POSITION")]
     to: Option<Stop>,
@@ -80,6 +80,7 @@ pub(crate) async fn run(
         Some(partition) => vec![partition],
         None => of_stream(&client, &arguments.stream).await?,
     };
+    arguments.check_start(&client, &partitions).await?;
     let mut writer = Writer::new(&arguments, output, partitions.len() > 1);
     if arguments.decode {
         writer.decoding = Some(Decoding::begin(&client, &arguments.stream).await?);
@@ -228,6 +229,21 @@ impl<'a> Writer<'a> {
 }
 
 impl SubscribeArguments {
+    /// Refuses an offset that none of the partitions has reached, such as a Unix time without `time:`. The API would
+    /// begin at the end instead, and the user would miss all stored messages.
+    async fn check_start(&self, client: &Client, partitions: &[PartitionId]) -> Result<(), Failure> {
+        let Some(Start::Offset(offset)) = self.from.filter(|_| !self.reverse) else { return Ok(()) };
+        let mut refusal = None;
+        for &partition in partitions {
+            // The read itself reports a partition that does not answer. The Go server lacks this call.
+            let log = client.explain_partition(&self.stream, partition).await.ok().and_then(|it| it.log);
+            let Some(log) = log.filter(|log| offset > log.log_end) else { return Ok(()) };
+            let partition = PartitionName { stream: self.stream.clone(), partition };
+            refusal.get_or_insert(Failure::BeyondEnd { partition, offset, end: log.log_end });
+        }
+        refusal.map_or(Ok(()), Err)
+    }
+
     /// Begins to read a partition, or continues `behind` damage. `None` if there are no messages between the
     /// requested positions.
     async fn begin(

@@ -8,7 +8,7 @@ use liftbridge_types::duration_text;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::confirmation::TerminalConfirmationArguments;
+use crate::confirmation::{TerminalConfirmationArguments, optional_yes};
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
 use crate::values;
@@ -31,6 +31,7 @@ pub(crate) enum TransactionsCommand {
         confirmation: TerminalConfirmationArguments,
     },
     /// Forget a name without an open transaction. A process that still has it must open it again.
+    #[command(arg = optional_yes())]
     Delete(Named),
 }
 

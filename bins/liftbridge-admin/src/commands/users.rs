@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::changed;
 use crate::arguments::ConnectionArguments;
+use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
 use crate::secrets::{self, NewPasswordArguments};
@@ -34,6 +35,7 @@ pub(crate) enum UsersCommand {
         password: NewPasswordArguments,
     },
     /// Remove a user. Its rules and roles stay, because a certificate may have the same name.
+    #[command(arg = optional_yes())]
     Remove {
         /// Name of the user.
         name: String,

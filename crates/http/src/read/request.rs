@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use liftbridge_broker::{Isolation, StartPosition};
-use liftbridge_types::parse_time;
+use liftbridge_types::LogPosition;
 
 use super::item::Values;
 use super::position::Position;
@@ -102,7 +102,7 @@ impl ReadRequest {
         parameters.text("access_token");
         let from = parameters.value(
             "from",
-            "`earliest`, `latest`, `new`, an offset, a time in RFC 3339, or a `next`",
+            "`earliest` or `start`, `latest`, `new` or `end`, an offset, a time in RFC 3339, or a `next`",
             start,
         )?;
         if !header_text(&head.headers, "last-event-id").is_empty() {
@@ -148,17 +148,18 @@ fn isolation(parameters: &mut Parameters) -> Result<Isolation, Refusal> {
 }
 
 fn start(text: &str) -> Option<Start> {
-    Some(Start::At(match text {
-        "earliest" => StartPosition::Earliest,
-        "latest" => StartPosition::Latest,
-        "new" => StartPosition::NewOnly,
-        _ if text.bytes().all(|byte| byte.is_ascii_digit()) => StartPosition::Offset(text.parse().ok()?),
-        _ if text.starts_with(|first: char| first.is_ascii_digit() || first == '-') && text.contains('-') => {
-            // A `+` before the time zone arrives as a blank, unless the client has escaped it.
-            let text = if text.contains('T') { text.replace(' ', "+") } else { text.to_owned() };
-            StartPosition::Timestamp(parse_time(&text, SystemTime::now().into()).ok()?.time)
-        }
-        _ => return Position::parse(text).map(Start::After),
+    if let Some(next) = Position::parse(text) {
+        return Some(Start::After(next));
+    }
+    // A `+` before the time zone arrives as a blank, unless the client has escaped it.
+    let text = if text.contains('T') { text.replace(' ', "+") } else { text.to_owned() };
+    Some(Start::At(match LogPosition::parse(&text, SystemTime::now().into()).ok()?.position {
+        LogPosition::Earliest => StartPosition::Earliest,
+        LogPosition::Latest => StartPosition::Latest,
+        LogPosition::End => StartPosition::NewOnly,
+        LogPosition::Offset(offset) => StartPosition::Offset(offset.get().cast_signed()),
+        LogPosition::Time(time) => StartPosition::Timestamp(time),
+        _ => return None,
     }))
 }
 

@@ -14,7 +14,8 @@ pub(crate) struct TailArguments {
     #[command(flatten)]
     selection: Selection,
     /// How many.
-    #[arg(long, value_name = "COUNT", default_value = "20", value_parser = clap::value_parser!(u32).range(..=100_000))]
+    #[arg(long, visible_alias = "limit", value_name = "COUNT", default_value = "20")]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=100_000))]
     last: u32,
     /// Keep showing new records.
     #[arg(long)]

@@ -31,7 +31,7 @@ pub(crate) struct SubscribeBenchArguments {
     workload: WorkloadArguments,
     /// Messages to read. When the stream has fewer, it is filled up first if it was created for that or is called
     /// `bench`. With --rate: messages to publish and receive.
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, visible_alias = "limit", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
     /// Also fill up a stream that this command did not create.
     #[arg(long)]

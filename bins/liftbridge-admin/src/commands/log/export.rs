@@ -30,11 +30,11 @@ use form::Form;
 pub(crate) struct ExportArguments {
     #[command(flatten)]
     directory: DirectoryArgument,
-    /// Where to begin: earliest, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC),
+    /// Where to begin: earliest or start, an offset, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC),
     /// time:1798106400 or -1h.
     #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION", default_value = "earliest")]
     from: Start,
-    /// Where to end: latest, offset:N, or a time as for --from.
+    /// Where to end: latest or end, an offset, or a time as for --from.
     #[arg(long, value_parser = values::stop, allow_hyphen_values = true, value_name = "POSITION", default_value = "latest")]
     to: Stop,
     /// Which messages of transactions to read.
@@ -95,7 +95,7 @@ impl ExportArguments {
             Start::Offset(offset) => Some(Point::Offset(offset)),
             Start::Time(time) => Some(Point::Time(time)),
             Start::Latest | Start::NewOnly => {
-                return Err(Failure::usage("`--from` is earliest, offset:N or time:… here"));
+                return Err(Failure::usage("`--from` is earliest, an offset or a time here"));
             }
         };
         let to = match self.to {

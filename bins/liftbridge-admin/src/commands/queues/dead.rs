@@ -45,7 +45,7 @@ pub(crate) struct DeadArguments {
     #[command(flatten)]
     letters: Letters,
     /// The most letters to list, oldest first. A table has 100 by default, and JSON all.
-    #[arg(long)]
+    #[arg(long, visible_alias = "limit")]
     count: Option<usize>,
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct WorkArguments {
     #[arg(long, default_value = "1h", value_parser = time_limit, value_name = "TIME")]
     timeout: Duration,
     /// End after so many tries.
-    #[arg(long)]
+    #[arg(long, visible_alias = "limit")]
     count: Option<u64>,
     /// End when no message has come for this long, and no command runs.
     #[arg(long, value_parser = values::duration, value_name = "TIME")]

@@ -71,7 +71,8 @@ def test_a_group_is_moved_after_a_preview_and_deleted(server, api):
         api.post(f"{path}/move", json=wish | {"preview": True}).json().items() >= {"skipped": 3, "is_new": True}.items()
     )
     assert refusal(api.get(path)) == (404, "not_found")
-    for to, position in [(3, 3), ("end", 4), (99, 4), ("-1h", 0), ("1", 1)]:
+    assert refusal(api.post(f"{path}/move", json=wish | {"to": 99})) == (416, "beyond_end")
+    for to, position in [(3, 3), ("end", 4), ("-1h", 0), ("1", 1)]:
         assert api.post(f"{path}/move", json=wish | {"to": to}).json()["partitions"][0]["to"] == position
         [own], [shown] = api.get(path).json()["partitions"], server.shown("groups", "lag", "a/b")
         assert (own["position"], own["end"], own["lag"]) == (position, shown["end"], shown["lag"])

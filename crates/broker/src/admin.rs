@@ -5,9 +5,9 @@ mod awaited_records;
 mod describe;
 mod describe_cluster;
 mod elect_leader;
-mod empty_stream;
 mod explain_partition;
 mod group_lag;
+mod group_positions;
 mod kept_group;
 mod link_metrics;
 mod master_keys;
@@ -24,6 +24,7 @@ mod schema_metrics;
 mod storage_troubles;
 mod transactions;
 mod trim_partition;
+mod trim_stream;
 
 pub use administration::{
     ClusterDescription, ExplainedFollower, ExplainedLog, ExplainedReplica, MemberDescription, MemberRegistration,
@@ -31,6 +32,7 @@ pub use administration::{
     StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
 };
 pub use awaited_records::AwaitedRecords;
+pub use group_positions::{PartitionLag, SeekGroup};
 pub use master_keys::{ChangeKeysError, KeysReport};
 pub use move_replicas::ReplicaMove;
 pub use operations::{

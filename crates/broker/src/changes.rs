@@ -6,3 +6,5 @@ mod new_replicas;
 mod resume_all;
 
 pub(crate) use change_streams::check_minimum;
+
+pub use new_replicas::REPLICAS_DEFAULT;

@@ -9,16 +9,18 @@ mod archive;
 mod links;
 mod not_agreed;
 mod producers;
+mod seek;
 mod start;
 
 pub use administration::{
-    AddPartitionsError, ElectLeaderError, EmptyError, ExplainError, MoveReplicasError, PreferLeaderError,
-    RemoveMemberError, TrimError,
+    AddPartitionsError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError,
+    TrimError, TrimStreamError,
 };
 pub use archive::ArchiveCallError;
 pub use links::LinkError;
 pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};
+pub use seek::SeekError;
 pub use start::StartError;
 
 /// The cluster has not reached the feature level that a request needs.

@@ -78,9 +78,9 @@ pub use access_follower::{AccessFollower, AccessStatus, Principal};
 pub use admin::{
     AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower,
     ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription,
-    MemberRegistration, MemberState, Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionTrouble,
-    ReleaseNames, RemoveMember, ReplicaMove, ReplicaStorage, Reported, SetMaintenance, StorageTroubles, TroubledPage,
-    TroubledPartition, TroubledReplica, UpgradeState,
+    MemberRegistration, MemberState, Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionLag,
+    PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove, ReplicaStorage, Reported, SeekGroup, SetMaintenance,
+    StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
 };
 pub use archive::{
     ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,
@@ -91,13 +91,14 @@ pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, OwnStreamCalls,
     PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
+pub use changes::REPLICAS_DEFAULT;
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
-    ElectLeaderError, EmptyError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
-    OpenProducerError, PreferLeaderError, RemoveMemberError, StartError, TrimError,
+    ElectLeaderError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
+    OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TrimError, TrimStreamError,
 };
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
@@ -106,7 +107,7 @@ pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
     ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPartition, InTransaction, InvalidCursorName,
-    PartitionExtent, PositionCorrection, SetCursor,
+    PartitionExtent, PositionCorrection, SetCursor, cursor_for_next, next_of_cursor,
 };
 pub use liftbridge_groups::kafka::{
     KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange, KafkaOffsetChanges,
@@ -142,16 +143,18 @@ pub use queues::{
     SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage,
     UseQueue, named_streams, rights_for_copies, targets_of,
 };
-pub use read::{JoinGroupError, LeaveGroupError, LedPartition, NotLed, ReportCoordinatorError, Subscription};
+pub use read::{
+    JoinGroupError, LeaveGroupError, LedPartition, NotLed, PartitionMove, ReportCoordinatorError, SeekMode,
+    Subscription,
+};
 pub use reports::{
     CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupStream, KafkaGroupSize, KeptGroup, PartitionUse,
     RATE_INTERVAL, RELEASE, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
 };
 pub use requests::{
-    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, EmptyStream,
-    GroupReader, MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange,
-    ReplicationFactor, SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition,
-    TrimPoint,
+    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
+    MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
+    SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};

@@ -86,12 +86,12 @@ impl Node {
     }
 
     /// How many of these offsets takeovers have skipped.
-    pub(crate) fn skipped(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
+    fn skipped(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
         offsets_in_gaps(self.member.metadata.state().links().gaps(stream, partition), offsets)
     }
 
     /// How many of these offsets can have a message.
-    pub(crate) fn count_of(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
+    fn count_of(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
         offsets.end.since(offsets.start).saturating_sub(self.skipped(stream, partition, offsets))
     }
 
@@ -105,6 +105,19 @@ impl Node {
     ) -> u64 {
         let marker_count = self.count_of(stream, partition, &committed.markers_in(offsets));
         self.count_of(stream, partition, offsets).saturating_sub(marker_count)
+    }
+
+    /// How many messages wait for a reader whose next message is at `position`. Without a position, all of them do.
+    /// Metrics, HTTP, the command line and the previews of moves all count here.
+    pub(crate) fn lag(
+        &self,
+        stream: &str,
+        partition: PartitionId,
+        log: &CommittedOffsets,
+        position: Option<Offset>,
+    ) -> u64 {
+        let next = position.unwrap_or_default().max(log.start).min(log.message_end);
+        self.messages_in(stream, partition, log, &(next..log.message_end))
     }
 
     /// Shows the memory for members of groups to operators.

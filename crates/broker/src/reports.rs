@@ -1,5 +1,6 @@
 //! What a server reports about itself: its release, its disk, its traffic, and the groups whose positions it keeps.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -111,6 +112,8 @@ pub struct KeptGroup {
     pub members: Vec<MemberView>,
     /// The partitions in which the group has a position.
     pub places: Vec<GroupPartition>,
+    /// Its next message in each partition of an existing stream. Empty for an older release.
+    pub offsets: BTreeMap<GroupPartition, Offset>,
 }
 
 /// A setting as the running server has it.
@@ -198,6 +201,12 @@ impl CommittedOffsets {
             message_end: status.message_end(),
             high_watermark: status.high_watermark,
         }
+    }
+
+    /// Whether a log that begins at `start` would lack messages of an open transaction. If that commits later, it must
+    /// still have all of them.
+    pub(crate) fn splits_transaction_at(&self, start: Offset) -> bool {
+        start > self.decided_end
     }
 
     /// The offsets that count for lags and for numbers of messages.

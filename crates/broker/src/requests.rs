@@ -10,7 +10,8 @@ pub use fetching::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use liftbridge_groups::members::GroupReader;
 use liftbridge_partition::{EventTimes, Isolation, Publish, StartPosition, StopPosition};
 use liftbridge_types::{
-    AckPolicy, BrokerId, Message, Offset, PartitionId, SettingOverrides, StreamName, StreamSetting, Subject, Timestamp,
+    AckPolicy, BrokerId, LogPosition, Message, Offset, PartitionId, SettingOverrides, StreamName, StreamSetting,
+    Subject, Timestamp,
 };
 
 /// The number of replicas a stream gets.
@@ -93,11 +94,15 @@ pub struct TrimPartition {
     pub before: TrimPoint,
 }
 
-/// Remove all messages of a stream.
+/// Remove all messages of a stream before a position.
 #[derive(Clone, Debug)]
-pub struct EmptyStream {
+pub struct TrimStream {
     /// Its name.
     pub name: String,
+    /// `None` = all its partitions.
+    pub partition: Option<u32>,
+    /// The first message that stays. The end empties the stream.
+    pub before: LogPosition,
 }
 
 /// Make a replica the preferred leader: it leads the partition whenever it can.

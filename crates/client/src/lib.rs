@@ -62,6 +62,7 @@ mod links;
 mod master_keys;
 mod operations;
 mod platform;
+mod positions;
 mod produce;
 mod publish;
 mod queues;
@@ -124,6 +125,7 @@ pub use operations::{
     BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,
     ShownSetting, UpgradeState,
 };
+pub use positions::{GroupSeek, PartitionLag, PartitionMove};
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
 pub use queues::{

@@ -16,7 +16,7 @@ pub use new_stream::{NewStream, ReplicationFactor};
 pub use partitions::Partitions;
 
 use crate::client::Client;
-use crate::cluster::{AdminClient, ApiClient, PartitionInfo, Read};
+use crate::cluster::{AdminClient, ApiClient, OperationsClient, PartitionInfo, Read};
 use crate::convert;
 use crate::error::{CallError, ChangeStreamError, CreateStreamError, PartitionInfoError, PartitionName, RouteError};
 use crate::retry::RetryFor;
@@ -60,6 +60,17 @@ impl Client {
             .router()
             .call_any(request, |mut admin: AdminClient, request| async move { admin.alter_stream(request).await });
         call.await.map(|_| ()).map_err(|error| change_error(name, &Partitions::All, error))
+    }
+
+    /// The replicas that HTTP and the command line give a new stream: three, or one on every server of a smaller
+    /// cluster.
+    ///
+    /// # Errors
+    /// When the client may not create the stream. An older server answers with [`Code::Unimplemented`].
+    pub async fn default_replicas(&self, stream: &str) -> Result<u32, CallError> {
+        let request = wire_v1::StreamDefaultsRequest { stream: stream.to_owned() };
+        let call = |mut it: OperationsClient, request| async move { it.stream_defaults(request).await };
+        self.router().call_any(request, call).await.map(|(defaults, _)| defaults.replicas)
     }
 
     /// Gives a stream more partitions, so that it has `partitions` of them. Messages stay where they are, so later

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{Broker, CursorError, MoveKafkaGroup, SetCursor};
+use liftbridge_broker::{Broker, CursorError, MoveKafkaGroup, SetCursor, cursor_for_next, next_of_cursor};
 use liftbridge_types::group_of_cursor;
 
 use crate::caller::Caller;
@@ -16,9 +16,6 @@ const CURSORS_AT_ONCE: usize = 32;
 
 /// The audit log cuts a longer list of positions.
 const POSITIONS_BYTES_MAX: usize = 2200;
-
-/// The cursor of a group names its last message. This value deletes it.
-const NO_POSITION: i64 = -1;
 
 /// What an operator does to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +138,7 @@ impl ResetCursors<'_> {
         self.cursors.iter().map(|cursor| NewPosition {
             stream: &cursor.name.stream,
             partition: cursor.name.partition,
-            next: (cursor.position != NO_POSITION).then(|| cursor.position.saturating_add(1).max(0)),
+            next: next_of_cursor(cursor.position).map(|next| next.get().try_into().unwrap_or(i64::MAX)),
         })
     }
 }
@@ -168,7 +165,8 @@ impl Change for ResetCursors<'_> {
 
 impl Change for SetCursor {
     fn details(&self) -> String {
-        let offset = if self.position == NO_POSITION { "deleted".to_owned() } else { self.position.to_string() };
+        let offset =
+            if self.position == cursor_for_next(None) { "deleted".to_owned() } else { self.position.to_string() };
         format!("partition={} offset={offset} cursor={:.200}", self.name.partition, self.name.cursor)
     }
 }
@@ -182,7 +180,7 @@ impl Caller {
         let carry_out = |request| broker.cursors().set_cursor(request);
         match group_of_cursor(&set.name.cursor) {
             // Members never delete a position.
-            Some(group) if set.reset || set.position == NO_POSITION => {
+            Some(group) if set.reset || set.position == cursor_for_next(None) => {
                 let group = group.to_owned();
                 Box::pin(self.reset_group(broker, &group, vec![set])).await
             }
@@ -195,7 +193,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::change`].
-    pub async fn reset_group(
+    pub(crate) async fn reset_group(
         &self,
         broker: &Broker,
         group: &str,

@@ -3,12 +3,14 @@
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
-    DeleteStream, ElectLeader, EmptyStream, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches,
-    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
-    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance,
-    SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches, JoinGroup,
+    LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames, RemoveMember,
+    ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance, SetStreamReadonly,
+    SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
-use liftbridge_types::{SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor};
+use liftbridge_types::{
+    LogPosition, SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor,
+};
 
 use crate::partition_subjects::PartitionSubjects;
 
@@ -75,7 +77,7 @@ macro_rules! governed {
 governed! {
     DeleteStream: DeleteStream on |it| &it.name;
     TrimPartition: TrimPartition on |it| &it.stream;
-    EmptyStream: TrimPartition on |it| &it.name;
+    TrimStream: TrimPartition on |it| &it.name;
     PreferLeader: PreferLeader on |it| &it.stream;
     ElectLeader: ElectLeader on |it| &it.stream;
     PauseStream: PauseStream on |it| &it.name;
@@ -293,7 +295,11 @@ changes! {
             format!("partition={} before={}", it.partition, String::from_utf8_lossy(TimeText::from(time).as_bytes()))
         }
     };
-    EmptyStream: |_it| "partition=all before=end".to_owned();
+    TrimStream: |it| {
+        let partition = it.partition.map_or_else(|| "all".to_owned(), |number| number.to_string());
+        let before = if it.before == LogPosition::End { "end".to_owned() } else { it.before.to_string() };
+        format!("partition={partition} before={before}")
+    };
     PreferLeader: |it| format!("partition={} leader={}", it.partition, it.leader);
     ElectLeader: |it| format!("partition={} leader={}", it.partition, it.leader.as_deref().unwrap_or("any"));
     MoveReplicas: |it| {

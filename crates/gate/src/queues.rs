@@ -150,8 +150,7 @@ impl Change for RemoveQueue {
 impl Change for SeekQueue {
     fn details(&self) -> String {
         let to = match &self.to {
-            SeekTo::Start(start) => start.to_string(),
-            SeekTo::Offset(offset) => offset.to_string(),
+            SeekTo::Position(position) => position.to_string(),
             SeekTo::Offsets(offsets) => Vec::from_iter(offsets.values().map(ToString::to_string)).join(","),
         };
         let partition = self.partition.map_or_else(|| "all".to_owned(), |partition| partition.to_string());

@@ -19,7 +19,7 @@ pub mod stored_cursor;
 pub use context::CursorContext;
 pub use errors::CursorError;
 pub use machine::{Cursors, KeptCursor};
-pub use position_encoding::GroupPartition;
+pub use position_encoding::{GroupPartition, cursor_for_next, next_of_cursor};
 pub use replaying::ConnectionId;
 pub use requests::{
     CursorName, FetchCursor, FoundCursor, InTransaction, InvalidCursorName, PartitionExtent, PositionCorrection,

@@ -17,7 +17,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(crate) use self::group_changes::{Target, targets};
+pub(crate) use self::group_changes::{MoveRequest, Moved};
 pub(crate) use self::survey::{Survey, summed};
 use crate::context::{Api, Caller};
 use crate::login::Requester;
@@ -88,8 +88,9 @@ pub(crate) async fn answer(
         }
         ("DELETE", ["groups", _]) => done(group_changes::delete(caller, &name, query(MOVE)?).await?),
         ("POST", ["groups", _, "move"]) => {
-            let (query, wish) = (query(MOVE)?, read(api, head, body).await?);
-            shown(group_changes::move_group(caller, &name, query, wish).await?)
+            let parameters = query(MOVE)?;
+            let request = read(api, head, body).await?;
+            shown(serde_json::json!(group_changes::move_group(caller, &name, parameters, request).await?))
         }
         _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
     })

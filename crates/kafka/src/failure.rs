@@ -193,6 +193,7 @@ impl From<QueueRefusal> for Failure {
             QueueError::HasWorkers => Code::NON_EMPTY_GROUP,
             QueueError::LevelNotReached | QueueError::Exists(_) | QueueError::Invalid(_) => Code::INVALID_REQUEST,
             QueueError::Full(_) => Code::GROUP_MAX_SIZE_REACHED,
+            QueueError::BeyondEnd(_) => Code::OFFSET_OUT_OF_RANGE,
             QueueError::Unavailable(_) | QueueError::Metadata(_) => Code::COORDINATOR_NOT_AVAILABLE,
         };
         Self::new(code, error)

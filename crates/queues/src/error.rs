@@ -25,6 +25,9 @@ pub enum QueueError {
     /// The request needs a queue without members.
     #[error("the queue has members: stop them first")]
     HasWorkers,
+    /// A move names an offset that a partition has not reached.
+    #[error("{0}")]
+    BeyondEnd(String),
     /// A limit is reached.
     #[error("{0}")]
     Full(String),
@@ -43,6 +46,7 @@ classes!(QueueError, metadata Metadata {
     Self::Exists(_) => Exists.because("queue-exists"),
     Self::Invalid(_) => Invalid.because("invalid"),
     Self::HasWorkers => WrongState.because("queue-has-members"),
+    Self::BeyondEnd(_) => OutOfRange.because("beyond-end"),
     Self::Full(_) => Full.because("queue-full"),
     Self::Unavailable(_) => Unavailable.because("queue-unavailable"),
 });

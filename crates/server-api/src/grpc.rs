@@ -25,6 +25,7 @@ mod links;
 mod metadata;
 mod observed;
 mod operations;
+mod positions;
 mod producers;
 mod publish;
 mod publish_async;

@@ -6158,6 +6158,97 @@ pub struct RejectedLastInSync {
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeekGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Whether it is a group of Kafka's clients.
+    #[prost(bool, tag = "2")]
+    pub kafka: bool,
+    /// At most 1000.
+    #[prost(string, repeated, tag = "3")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent: all partitions.
+    #[prost(uint32, optional, tag = "4")]
+    pub partition: ::core::option::Option<u32>,
+    /// `earliest` or `start`, `latest`, `new` or `end`, an offset, or a time such as `2026-12-24T10:00:00Z` or `-1h`.
+    #[prost(string, tag = "5")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrimStreamRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// Absent: all partitions.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// A position, as in `SeekGroupRequest`. `end` empties the stream.
+    #[prost(string, tag = "3")]
+    pub before: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionMoves {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
+}
+/// The position of a group in a partition, or the start of the partition, before and after a change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionMove {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Absent: the group had no position.
+    #[prost(uint64, optional, tag = "3")]
+    pub from: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub to: u64,
+    /// The number of messages that a move forward passes.
+    #[prost(uint64, tag = "5")]
+    pub skipped: u64,
+    /// The number of messages that a move backward passes.
+    #[prost(uint64, tag = "6")]
+    pub repeated: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureLagRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// The offset of the next message, by partition. In any other partition, all messages wait.
+    #[prost(map = "uint32, uint64", tag = "2")]
+    pub positions: ::std::collections::HashMap<u32, u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureLagResponse {
+    /// A partition whose leader does not answer is left out.
+    #[prost(message, repeated, tag = "1")]
+    pub lags: ::prost::alloc::vec::Vec<PartitionLag>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionLag {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The offset after the newest message.
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
+    /// Absent: the position is beyond the end.
+    #[prost(uint64, optional, tag = "3")]
+    pub messages: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamDefaultsRequest {
+    /// The stream that the client is about to create.
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamDefaultsResponse {
+    /// Three, or every server of a smaller cluster.
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeServersRequest {
     /// Whether the answer has the blocked queues. For that, their owners may have to be looked up in LDAP or SQL.
@@ -6383,6 +6474,9 @@ pub struct KeptGroup {
     pub members: ::prost::alloc::vec::Vec<GroupMember>,
     #[prost(message, repeated, tag = "3")]
     pub places: ::prost::alloc::vec::Vec<GroupPlace>,
+    /// The next message in each partition of an existing stream. An older release has them only in its lags.
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<KafkaMove>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftProgress {
@@ -6870,6 +6964,104 @@ pub mod operations_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
+        /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: the group has members.
+        /// UNIMPLEMENTED: the cluster is below feature level 16.
+        pub async fn seek_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SeekGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::PartitionMoves>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SeekGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// How many messages wait for a reader at some positions, as the metrics count them. Any server answers.
+        /// UNIMPLEMENTED: the cluster is below feature level 16.
+        pub async fn measure_lag(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MeasureLagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureLagResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/MeasureLag",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
+        /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: a transaction is open before it.
+        pub async fn trim_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TrimStreamRequest>,
+        ) -> std::result::Result<tonic::Response<super::PartitionMoves>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/TrimStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What a new stream gets if its creator does not choose. Any server answers.
+        pub async fn stream_defaults(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StreamDefaultsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StreamDefaultsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/StreamDefaults",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6950,6 +7142,36 @@ pub mod operations_server {
             request: tonic::Request<super::ReleaseProducerNamesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReleaseProducerNamesResponse>,
+            tonic::Status,
+        >;
+        /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
+        /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: the group has members.
+        /// UNIMPLEMENTED: the cluster is below feature level 16.
+        async fn seek_group(
+            &self,
+            request: tonic::Request<super::SeekGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::PartitionMoves>, tonic::Status>;
+        /// How many messages wait for a reader at some positions, as the metrics count them. Any server answers.
+        /// UNIMPLEMENTED: the cluster is below feature level 16.
+        async fn measure_lag(
+            &self,
+            request: tonic::Request<super::MeasureLagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureLagResponse>,
+            tonic::Status,
+        >;
+        /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
+        /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: a transaction is open before it.
+        async fn trim_stream(
+            &self,
+            request: tonic::Request<super::TrimStreamRequest>,
+        ) -> std::result::Result<tonic::Response<super::PartitionMoves>, tonic::Status>;
+        /// What a new stream gets if its creator does not choose. Any server answers.
+        async fn stream_defaults(
+            &self,
+            request: tonic::Request<super::StreamDefaultsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StreamDefaultsResponse>,
             tonic::Status,
         >;
     }
@@ -7391,6 +7613,186 @@ pub mod operations_server {
                     };
                     Box::pin(fut)
                 }
+                "/liftbridge.v1.Operations/SeekGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekGroupSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SeekGroupRequest>
+                    for SeekGroupSvc<T> {
+                        type Response = super::PartitionMoves;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::seek_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/MeasureLag" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureLagSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::MeasureLagRequest>
+                    for MeasureLagSvc<T> {
+                        type Response = super::MeasureLagResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureLagRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::measure_lag(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureLagSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/TrimStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct TrimStreamSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::TrimStreamRequest>
+                    for TrimStreamSvc<T> {
+                        type Response = super::PartitionMoves;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrimStreamRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::trim_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TrimStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/StreamDefaults" => {
+                    #[allow(non_camel_case_types)]
+                    struct StreamDefaultsSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::StreamDefaultsRequest>
+                    for StreamDefaultsSvc<T> {
+                        type Response = super::StreamDefaultsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StreamDefaultsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::stream_defaults(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StreamDefaultsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -7718,10 +8120,10 @@ pub struct SeekQueueRequest {
 pub mod seek_queue_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum To {
-        /// `earliest`, `new` or a time, as the setting `start` takes them.
+        /// `latest`, `offset:5`, or what the setting `start` takes. A number alone is a Unix time here.
         #[prost(string, tag = "4")]
         Start(::prost::alloc::string::String),
-        /// One outside of the partition becomes its start or its end.
+        /// One before the start of a partition becomes its start. One beyond its end is refused with OUT_OF_RANGE.
         #[prost(uint64, tag = "5")]
         Offset(u64),
     }

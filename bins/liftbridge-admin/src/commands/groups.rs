@@ -3,14 +3,14 @@
 mod describe;
 mod lag;
 mod list;
+mod older_clusters;
 mod seek;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, ExplainedLog, KafkaGroupInfo, Offset, PartitionName};
+use liftbridge_client::{Client, KafkaGroupInfo};
 
 use crate::confirmation::optional_yes;
 use crate::failure::Failure;
@@ -105,27 +105,4 @@ async fn existing(client: &Client, mut streams: BTreeSet<String>) -> Result<BTre
         streams.retain(|name| there.iter().any(|stream| stream.name == *name));
     }
     Ok(streams)
-}
-
-/// A partition's log, as a group sees it.
-#[derive(Clone, Debug)]
-struct LogOfGroup {
-    /// Its high watermark leaves out the markers and the aborted messages at the end.
-    offsets: ExplainedLog,
-    /// The markers and aborted messages right before the oldest open transaction.
-    markers: Range<Offset>,
-}
-
-/// Asking does not resume a paused partition.
-async fn log_of(client: &Client, name: &PartitionName) -> Result<LogOfGroup, Failure> {
-    let explained = client.explain_partition(&name.stream, name.partition).await?;
-    if let Some(failure) = explained.leader_failure {
-        return Err(failure.into());
-    }
-    let log = explained.log.ok_or_else(|| Failure::NoLeader { partition: name.clone() })?;
-    let Some(ends) = client.message_ends(&name.stream, name.partition).await? else {
-        return Ok(LogOfGroup { offsets: log, markers: Range::default() });
-    };
-    let high_watermark = ends.message_end.max(log.log_start).min(log.high_watermark);
-    Ok(LogOfGroup { offsets: ExplainedLog { high_watermark, ..log }, markers: ends.visible_end..ends.decided_end })
 }

@@ -5,7 +5,7 @@ mod describe;
 mod work;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, LogPosition, Offset, PartitionId, QueueChanges, QueueSeek, QueueStart};
+use liftbridge_client::{Client, LogPosition, PartitionId, QueueChanges, QueueSeek, QueueStart};
 use serde_json::json;
 
 use crate::confirmation::ConfirmationArguments;
@@ -110,9 +110,9 @@ pub(crate) struct SettingArguments {
 pub(crate) struct SeekArguments {
     /// The name of the queue.
     queue: String,
-    /// earliest, new, an offset, or a time such as -1h.
-    #[arg(long, value_parser = position, allow_hyphen_values = true, value_name = "POSITION")]
-    to: QueueSeek,
+    /// Where to go on: earliest or start, latest, new or end, an offset, or a time such as -1h.
+    #[arg(long, value_parser = values::position, allow_hyphen_values = true, value_name = "POSITION")]
+    to: LogPosition,
     /// Only in this stream.
     #[arg(long)]
     stream: Option<String>,
@@ -131,12 +131,6 @@ fn start(text: &str) -> Result<QueueStart, String> {
         LogPosition::Time(time) => Ok(QueueStart::Time(time)),
         _ => Err("a queue starts at earliest, new or a time: `queues seek` moves it to a single message".to_owned()),
     }
-}
-
-fn position(text: &str) -> Result<QueueSeek, String> {
-    text.parse()
-        .map(|offset| QueueSeek::to_offset(Offset::new(offset)))
-        .or_else(|_| start(text).map(QueueSeek::to_start))
 }
 
 impl SettingArguments {
@@ -194,10 +188,16 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
         }
         QueuesCommand::List => describe::list(&client.list_queues().await?, output),
         QueuesCommand::Describe { queue } => describe::describe(client.describe_queue(&queue).await?, output),
-        QueuesCommand::Seek(SeekArguments { queue, mut to, stream, partition, confirmation }) => {
+        QueuesCommand::Seek(SeekArguments { queue, to, stream, partition, confirmation }) => {
             confirmation.confirm(&format!("move the queue `{queue}`, and forget its open messages"))?;
-            to = stream.into_iter().fold(partition.into_iter().fold(to, QueueSeek::partition), QueueSeek::stream);
-            describe::describe(client.seek_queue(&queue, to).await?, output)
+            let mut seek = QueueSeek::to(to);
+            if let Some(stream) = stream {
+                seek = seek.stream(stream);
+            }
+            if let Some(partition) = partition {
+                seek = seek.partition(partition);
+            }
+            describe::describe(client.seek_queue(&queue, seek).await?, output)
         }
         QueuesCommand::Work(arguments) => work::run(arguments, client).await,
         QueuesCommand::Dead(arguments) => dead::list(arguments, client, output).await,

@@ -21,7 +21,7 @@ use crate::broker::AdminCalls;
 use crate::histories::{EndHistories, MeasuredLags};
 use crate::peers::calls::AskGroupStreams;
 use crate::read::KeptPositions;
-use crate::reports::{GroupLag, GroupStream, KafkaGroupSize};
+use crate::reports::{CommittedOffsets, GroupLag, GroupStream, KafkaGroupSize};
 use crate::streams::{CURSORS, LocalStream};
 
 /// For this long a measurement is used again.
@@ -101,9 +101,10 @@ impl AdminCalls<'_> {
             let Position { group, is_kafka, stream, partition, next } = position;
             let (stream, Range { start, end }) = (stream.name.clone(), history.range()?);
             let behind_for = history.age_of(next.unwrap_or_default(), now);
-            let waiting = next.unwrap_or_default().max(start)..end;
-            let marker_count = self.node.count_of(stream.as_str(), partition, &offsets.markers_in(&waiting));
-            let skipped = self.node.skipped(stream.as_str(), partition, &waiting) + marker_count;
+            // If the leader has not answered, the history has its last known ends.
+            let log = CommittedOffsets { start, message_end: end, ..offsets };
+            let lag = self.node.lag(stream.as_str(), partition, &log, next);
+            let skipped = end.since(next.unwrap_or_default().max(start)).saturating_sub(lag);
             Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for, skipped })
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });

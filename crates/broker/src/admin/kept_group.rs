@@ -1,9 +1,11 @@
 //! What this server keeps of one group. Unlike a lag, it does not depend on the leaders of the group's streams.
 
+use std::collections::BTreeMap;
+
 use liftbridge_auth::Authorized;
-use liftbridge_groups::cursors::GroupPartition;
+use liftbridge_groups::cursors::{Cursors, GroupPartition};
 use liftbridge_groups::kafka::partition_of_kafka_group;
-use liftbridge_types::{KAFKA_GROUPS, PartitionId};
+use liftbridge_types::{BrokerId, KAFKA_GROUPS, Offset, PartitionId};
 
 use crate::broker::AdminCalls;
 use crate::reports::{GroupName, KeptGroup};
@@ -15,20 +17,25 @@ const PLACES_MAX: usize = 20_000;
 impl AdminCalls<'_> {
     /// `None` if a partition that may have positions of the group cannot be read.
     pub(super) async fn kept_group(self, name: &GroupName) -> Option<KeptGroup> {
-        let internal_stream = if name.is_kafka { KAFKA_GROUPS } else { CURSORS.name };
         let mut kept = KeptGroup::default();
-        let Some(stream) =
-            self.broker.agreed(internal_stream).filter(|_| self.broker.is_servers_stream(internal_stream))
-        else {
-            return Some(kept);
-        };
-        let may_have = |id: PartitionId| !name.is_kafka || id.to_wire() == partition_of_kafka_group(&name.id, &stream);
-        for (id, partition) in Vec::from_iter(stream.numbered_partitions().filter(|(id, _)| may_have(*id))) {
-            if partition.leader.as_ref()? == self.broker.id() {
-                self.add_kept(name, id, &mut kept).await?;
+        for (partition, coordinator) in self.coordinators_of(name)? {
+            if coordinator == *self.broker.id() {
+                self.add_kept(name, partition, &mut kept).await?;
             }
         }
         (kept.places.len() <= PLACES_MAX).then_some(kept)
+    }
+
+    /// The leader of each partition of an internal stream that may have positions of the group. `None` if one has no
+    /// leader.
+    pub(super) fn coordinators_of(self, name: &GroupName) -> Option<BTreeMap<PartitionId, BrokerId>> {
+        let internal_stream = if name.is_kafka { KAFKA_GROUPS } else { CURSORS.name };
+        let Some(stream) = self.broker.agreed(internal_stream).filter(|stream| stream.is_internal) else {
+            return Some(BTreeMap::new());
+        };
+        let may_have = |id: PartitionId| !name.is_kafka || id.to_wire() == partition_of_kafka_group(&name.id, &stream);
+        let partitions = stream.numbered_partitions().filter(|(id, _)| may_have(*id));
+        partitions.map(|(id, partition)| Some((id, partition.leader.clone()?))).collect()
     }
 
     async fn add_kept(self, name: &GroupName, partition: PartitionId, kept: &mut KeptGroup) -> Option<()> {
@@ -36,13 +43,27 @@ impl AdminCalls<'_> {
         if !name.is_kafka {
             let places = self.broker.cursors().partitions_of_group(&request, partition, &name.id, PLACES_MAX + 1).await;
             kept.places.extend(places.ok()?);
+            let offsets_of_group = |cursors: &Cursors| {
+                let all = cursors.positions(|stream| self.node.replicas.streams.get(stream).map(|stream| stream.id));
+                Vec::from_iter(
+                    all.filter(|(group, ..)| *group == name.id).map(|(_, partition, next)| (partition, next)),
+                )
+            };
+            kept.offsets.extend(self.broker.cursors().look(partition, offsets_of_group).await.ok()?);
             return Some(());
         }
         for group in self.broker.kafka().describe_groups(&request, partition.to_wire(), Some(&name.id)).await.ok()? {
-            (kept.state, kept.members) = (Some(group.state.to_owned()), group.view.members);
+            kept.state = Some(group.state.to_owned());
+            kept.members = group.view.members;
             for (stream, offsets) in group.view.positions {
-                kept.places
-                    .extend(offsets.into_keys().map(|partition| GroupPartition { stream: stream.clone(), partition }));
+                for (partition, offset) in offsets {
+                    let partition = GroupPartition { stream: stream.clone(), partition };
+                    // Kafka's clients can commit a negative offset, which names no message.
+                    if let Ok(offset) = u64::try_from(offset) {
+                        kept.offsets.insert(partition.clone(), Offset::new(offset));
+                    }
+                    kept.places.push(partition);
+                }
             }
         }
         Some(())

@@ -13,6 +13,7 @@ use liftbridge_types::Offset;
 use crate::broker::AdminCalls;
 use crate::errors::{NotAgreed, TrimError};
 use crate::publish::producer_of;
+use crate::reports::CommittedOffsets;
 use crate::requests::{TrimPartition, TrimPoint};
 
 impl AdminCalls<'_> {
@@ -47,15 +48,15 @@ impl AdminCalls<'_> {
         Ok(replica.status().log_start)
     }
 
-    /// A transaction that commits later must still have all its messages. The refusal names only the client's own.
+    /// The refusal names only a transaction of the client itself.
     async fn check_decided(
         self,
         replica: &Partition,
         start: Offset,
         of_client: Option<Owner>,
     ) -> Result<(), TrimError> {
-        let decided_end = replica.status().decided.decided_end;
-        if start <= decided_end {
+        let log = CommittedOffsets::of(&replica.status());
+        if !log.splits_transaction_at(start) {
             return Ok(());
         }
         let name = match replica.open_transactions().first() {
@@ -64,7 +65,7 @@ impl AdminCalls<'_> {
             }
             None => None,
         };
-        Err(TrimError::NotDecided { decided_end, name: name.map(|it| it.name) })
+        Err(TrimError::NotDecided { decided_end: log.decided_end, name: name.map(|it| it.name) })
     }
 
     /// Resumes a paused partition, as a publish does. Its files are needed to find the offset of a time.

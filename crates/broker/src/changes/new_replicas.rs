@@ -13,7 +13,20 @@ use crate::errors::NotAgreed;
 /// How long to wait for other servers. From being let in to being in sync, a server takes about a second.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// With three replicas, a stream works on and loses nothing when one server fails.
+pub const REPLICAS_DEFAULT: u32 = 3;
+
 impl StreamCalls<'_> {
+    /// The replicas of a stream whose creator names no number: `wanted`, or one on every server of a smaller cluster.
+    /// Servers that are down or just joining count, so a bad moment does not cost a stream its replicas for good.
+    pub async fn default_replicas(self, wanted: u32) -> u32 {
+        let has_all = |state: &ClusterState| {
+            state.brokers().count() >= wanted || state.brokers().iter().len() >= state.nodes().iter().len()
+        };
+        self.wait_until(self.broker.end_of(TIMEOUT), has_all).await;
+        self.node.member.metadata.state().brokers().count().min(wanted).max(1)
+    }
+
     /// Creates a stream. If it needs more servers than have registered, and enough servers were let in, this waits
     /// for them.
     pub(crate) async fn create_with_new_servers(self, command: Command) -> Result<(), NotAgreed> {

@@ -5,6 +5,7 @@ use liftbridge_partition::{MetadataUnavailable, SubscribeError, classes};
 use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
+use super::seek::SeekError;
 use crate::errors::{LevelNotReached, MinimumAboveReplicas};
 
 /// Why a stream did not get more partitions.
@@ -267,21 +268,16 @@ fn at(address: Option<&str>) -> String {
     address.map(|address| format!(" at {address}")).unwrap_or_default()
 }
 
-/// A stream was not emptied.
+/// The oldest messages of a stream were not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum EmptyError {
-    /// There is no such stream.
-    #[error("there is no such stream")]
-    NotFound,
+pub enum TrimStreamError {
+    /// The position was not found.
+    #[error(transparent)]
+    Position(#[from] SeekError),
     /// The servers keep their own state in it.
     #[error("this stream belongs to the servers")]
     Reserved,
-    /// The end of a partition is not known.
-    #[error("partition {partition} has no leader that answers, so nothing was removed")]
-    NoLeader {
-        /// The first such partition.
-        partition: liftbridge_types::PartitionId,
-    },
+
     /// A transaction that commits later must still have all its messages.
     #[error("partition {partition} has an open transaction, so nothing was removed: wait for its end, or abort it")]
     NotDecided {
@@ -293,9 +289,8 @@ pub enum EmptyError {
     Metadata(MetadataUnavailable),
 }
 
-classes!(EmptyError, metadata Metadata {
-    Self::NotFound => NotFound.because("no-stream"),
+classes!(TrimStreamError, metadata Metadata {
+    Self::Position(error) => error.class(),
     Self::Reserved => Invalid.because("reserved"),
-    Self::NoLeader { .. } => Unavailable.because("no-leader"),
     Self::NotDecided { .. } => WrongState.because("transaction-open"),
 });

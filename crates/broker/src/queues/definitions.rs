@@ -288,9 +288,8 @@ impl QueueCalls<'_> {
         {
             let stream =
                 self.node.replicas.streams.get(name.as_str()).ok_or_else(|| QueueError::NoStream(name.to_string()))?;
-            let partitions = Vec::from_iter(stream.partitions.iter().map(|partition| partition.route().partition));
             // Older reports were for another queue of this name.
-            added.starts = self.offsets_at(&stream, &partitions, if reports { QueueStart::New } else { start }).await?;
+            added.starts = self.start_offsets(&stream, if reports { QueueStart::New } else { start }).await?;
             added.starts.truncate(added.starts.iter().rposition(|it| *it > Offset::ZERO).map_or(0, |last| last + 1));
             added.stream_id = stream.id;
         }

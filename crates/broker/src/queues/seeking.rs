@@ -7,25 +7,24 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::{Isolation, StartPosition};
+use liftbridge_partition::Classified;
 use liftbridge_queues::{
     ChangePartition, OriginalMessage, PartitionChange, PartitionChanged, QueueError, StreamPartition,
 };
-use liftbridge_types::{Offset, PartitionId, QueueStart};
-use tokio::time::{Instant, sleep};
+use liftbridge_types::{LogPosition, Offset, PartitionId, QueueStart};
+use tokio::time::Instant;
 
 use super::worker::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
+use crate::errors::SeekError;
 use crate::queue_state::{PartitionReader, QueueInner, QueueTask};
-use crate::reports::CommittedOffsets;
-use crate::requests::{Fetch, FetchGoal};
+use crate::read::{CurrentPositions, PartitionMove, SeekMode};
 use crate::streams::LocalStream;
 
-/// How many partitions are asked or changed at once.
+/// How many partitions are changed at once.
 const AT_ONCE: usize = 32;
-/// How long the leaders of a stream may take to know its ends. Those of a new stream need a moment.
+/// How long the leader of a partition may take to load the queue.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Make all messages before a position done, and no others.
 #[derive(Clone, Debug)]
@@ -43,68 +42,83 @@ pub struct SeekQueue {
 /// A position for a queue.
 #[derive(Clone, Debug)]
 pub enum SeekTo {
-    /// The start, the end, or a time.
-    Start(QueueStart),
-    /// One outside of a partition becomes its start or its end.
-    Offset(Offset),
-    /// The same for each of these partitions. The other ones stay as they are.
+    /// The same position in each partition. An offset beyond the end is refused.
+    Position(LogPosition),
+    /// An offset for each of these partitions. The other ones stay as they are. Kafka's call takes any offset, so one
+    /// outside of a partition becomes its start or its end.
     Offsets(BTreeMap<StreamPartition, Offset>),
 }
 
+impl SeekTo {
+    /// The offsets to which these moves lead.
+    pub fn offsets_of(moves: &[PartitionMove]) -> BTreeMap<StreamPartition, Offset> {
+        moves.iter().map(|it| (StreamPartition { stream: it.stream_id, partition: it.partition }, it.to)).collect()
+    }
+}
+
+fn refused(error: SeekError) -> QueueError {
+    match error {
+        SeekError::NoStream(name) => QueueError::NoStream(name),
+        SeekError::BeyondEnd { .. } => QueueError::BeyondEnd(error.to_string()),
+        _ if error.class().kind.passes() => QueueError::unavailable(error),
+        _ => QueueError::Invalid(error.to_string()),
+    }
+}
+
 impl QueueCalls<'_> {
-    /// The offset of a start in each of these partitions.
-    pub(super) async fn offsets_at(
+    /// Where a queue begins in each partition of a stream that it gets.
+    pub(super) async fn start_offsets(
         self,
         stream: &LocalStream,
-        partitions: &[PartitionId],
         start: QueueStart,
     ) -> Result<Vec<Offset>, QueueError> {
-        let time = match start {
-            QueueStart::Time(time) => time,
-            QueueStart::Ago(ago) => self.node.replicas.clock.now().minus(ago),
-            // A new queue gets the messages of open transactions, because they are committed after it was made.
-            QueueStart::New => return self.offsets_of(stream, partitions, |log| log.visible_end).await,
-            _ => return self.offsets_of(stream, partitions, |log| log.start).await,
-        };
-        let find = |partition| async move {
-            let (start, isolation) = (StartPosition::Timestamp(time), Isolation::ReadUncommitted);
-            let (stream, stream_id) = (stream.name.clone(), stream.id);
-            let fetch = Fetch { stream, stream_id, partition, start, isolation, goal: FetchGoal::Position };
-            let found = self.broker.reading().fetch(Authorized::internal(fetch)).await;
-            found
-                .map(|found| found.start)
-                .map_err(|error| QueueError::unavailable(format_args!("partition {partition}: {error}")))
-        };
-        stream::iter(Vec::from_iter(partitions.iter().copied().map(find))).buffered(AT_ONCE).try_collect().await
+        let partitions = stream.partitions.iter().map(|partition| (partition.route().partition, None)).collect();
+        let position = start.position_at(self.node.replicas.clock.now());
+        let moves = self.plan_moves(stream, &partitions, position, SeekMode::Apply).await?;
+        // A new queue gets the messages of open transactions, because they are committed after it was made.
+        Ok(moves.iter().map(|it| if position == LogPosition::End { it.log.visible_end } else { it.to }).collect())
     }
 
-    async fn offsets_of(
+    async fn plan_moves(
         self,
         stream: &LocalStream,
-        partitions: &[PartitionId],
-        choose: fn(&CommittedOffsets) -> Offset,
-    ) -> Result<Vec<Offset>, QueueError> {
-        let (end, mut logs) = (self.broker.end_of(LEADER_TIMEOUT), BTreeMap::new());
-        loop {
-            let unknown =
-                partitions.iter().map(|partition| (stream.id, *partition)).filter(|it| !logs.contains_key(it));
-            logs.extend(self.node.ask_committed(unknown.collect()).await);
-            let offset = |partition: &PartitionId| logs.get(&(stream.id, *partition)).map(choose).ok_or(*partition);
-            match partitions.iter().map(offset).collect() {
-                Ok(offsets) => return Ok(offsets),
-                Err(_) if Instant::now() < end => sleep(RETRY_PAUSE).await,
-                Err(partition) => {
-                    let text = format!("the leader of partition {partition} of `{}` does not answer", stream.name);
-                    return Err(QueueError::Unavailable(text));
-                }
+        current: &CurrentPositions,
+        to: LogPosition,
+        mode: SeekMode,
+    ) -> Result<Vec<PartitionMove>, QueueError> {
+        let agreed = self.broker.agreed(stream.name.as_str()).filter(|agreed| agreed.id == stream.id);
+        let agreed = agreed.ok_or_else(|| QueueError::NoStream(stream.name.to_string()))?;
+        let mut moves = self.broker.reading().plan_moves(&agreed, current, to, mode).await.map_err(refused)?;
+        for planned in &mut moves {
+            // With `read_uncommitted`, a queue would deliver the aborted messages after the newest one.
+            if matches!(to, LogPosition::End | LogPosition::Time(_)) && planned.to >= planned.log.message_end {
+                planned.to = planned.log.high_watermark;
             }
         }
+        Ok(moves)
     }
 
-    /// Moves a queue that has no members.
+    /// Plans the move of a queue in one of its streams. `current` has its oldest message that is not done in each of
+    /// the partitions that move.
     ///
     /// # Errors
-    /// See [`QueueError`]. Some partitions may have moved, and the request can be repeated.
+    /// As for [`Self::seek`].
+    pub async fn plan_seek(
+        self,
+        _request: &Authorized<()>,
+        stream: &str,
+        current: &BTreeMap<PartitionId, Option<Offset>>,
+        to: LogPosition,
+        mode: SeekMode,
+    ) -> Result<Vec<PartitionMove>, QueueError> {
+        let local = self.node.replicas.streams.get(stream).ok_or_else(|| QueueError::NoStream(stream.to_owned()))?;
+        self.plan_moves(&local, current, to, mode).await
+    }
+
+    /// Moves a queue that has no workers. All partitions are checked before the first one moves.
+    ///
+    /// # Errors
+    /// See [`QueueError`]. If a leader fails, some partitions may have moved, and the request can be repeated.
     pub async fn seek(self, request: Authorized<SeekQueue>) -> Result<(), QueueError> {
         let SeekQueue { queue, stream, partition, to } = request.into_request();
         super::worker::check_accepts_workers(&queue)?;
@@ -115,33 +129,24 @@ impl QueueCalls<'_> {
             return Err(QueueError::Invalid("the queue has no such stream or partition".to_owned()));
         }
         self.check_no_workers(&queue).await?;
-        let mut moves = Vec::new();
-        for own in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
-            let stream_partitions = own.iter().map(|queued| queued.id.stream_partition);
-            match &to {
-                SeekTo::Start(start) => {
-                    let partitions =
-                        Vec::from_iter(stream_partitions.clone().map(|stream_partition| stream_partition.partition));
-                    let stream = &own[0].stream;
-                    let offsets = match start {
-                        // The queue may have passed an open transaction, and a move to the end never goes back.
-                        QueueStart::New => self.offsets_of(stream, &partitions, |log| log.high_watermark).await?,
-                        _ => self.offsets_at(stream, &partitions, *start).await?,
-                    };
-                    moves.extend(stream_partitions.zip(offsets));
+        let offsets = match to {
+            SeekTo::Offsets(offsets) => offsets,
+            SeekTo::Position(position) => {
+                let mut moves = Vec::new();
+                for of_stream in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
+                    let partitions = of_stream.iter().map(|it| (it.id.stream_partition.partition, None)).collect();
+                    moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, position, SeekMode::Apply).await?);
                 }
-                SeekTo::Offset(offset) => {
-                    moves.extend(stream_partitions.map(|stream_partition| (stream_partition, *offset)))
-                }
-                SeekTo::Offsets(offsets) => moves.extend(
-                    stream_partitions
-                        .filter_map(|stream_partition| Some((stream_partition, *offsets.get(&stream_partition)?))),
-                ),
+                SeekTo::offsets_of(&moves)
+            }
+        };
+        let mut changes = Vec::new();
+        for queued in &chosen {
+            if let Some(offset) = offsets.get(&queued.id.stream_partition) {
+                changes.push(self.change_partition(&queue, queued.id.stream_partition, PartitionChange::Seek(*offset)));
             }
         }
-        let seek =
-            |(stream_partition, offset)| self.change_partition(&queue, stream_partition, PartitionChange::Seek(offset));
-        stream::iter(Vec::from_iter(moves.into_iter().map(seek))).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await
+        stream::iter(changes).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await
     }
 
     /// Asks the leaders.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_proto::v1::{self, seek_queue_request::To};
-use liftbridge_types::{Offset, PartitionId, QueueSettings, QueueStart, Timestamp, duration_text};
+use liftbridge_types::{LogPosition, Offset, PartitionId, QueueSettings, QueueStart, Timestamp, duration_text};
 
 use crate::client::Client;
 use crate::cluster::QueuesClient;
@@ -119,12 +119,21 @@ pub struct QueuePartitionInfo {
 pub struct QueueSeek(v1::SeekQueueRequest);
 
 impl QueueSeek {
+    /// To a position in all partitions.
+    pub fn to(position: LogPosition) -> Self {
+        match position {
+            LogPosition::Offset(offset) => Self::to_offset(offset),
+            _ => Self(v1::SeekQueueRequest { to: Some(To::Start(position.to_string())), ..Default::default() }),
+        }
+    }
+
     /// To where a new queue would begin, in all partitions.
     pub fn to_start(start: QueueStart) -> Self {
         Self(v1::SeekQueueRequest { to: Some(To::Start(start.to_string())), ..Default::default() })
     }
 
-    /// To an offset in all partitions. One outside of a partition becomes its start or its end.
+    /// To an offset in all partitions. One before the start of a partition becomes its start, and one beyond its end is
+    /// refused.
     pub fn to_offset(offset: Offset) -> Self {
         Self(v1::SeekQueueRequest { to: Some(To::Offset(offset.get())), ..Default::default() })
     }

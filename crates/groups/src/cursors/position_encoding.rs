@@ -8,6 +8,17 @@ use super::record::parts_of;
 /// The position of a group that begins with the first message ever. The number before 0 would be -1, which means
 /// that there is no position. Clients and servers take any other negative number for the beginning.
 const BEFORE_THE_FIRST: i64 = -2;
+const NO_POSITION: i64 = -1;
+/// The value of the cursor of a group whose next message is `next`. `None` deletes the cursor.
+pub fn cursor_for_next(next: Option<Offset>) -> i64 {
+    next.map_or(NO_POSITION, position_before)
+}
+
+/// The next message of a group whose cursor has this value. `None` if it has no position.
+pub fn next_of_cursor(position: i64) -> Option<Offset> {
+    (position != NO_POSITION).then(|| next_behind(position))
+}
+
 /// The position of a group that processes the message at `next` next.
 pub(super) fn position_before(next: Offset) -> i64 {
     next.previous().map_or(BEFORE_THE_FIRST, |last| i64::try_from(last.get()).unwrap_or(i64::MAX))

@@ -5,20 +5,17 @@ use std::num::NonZeroU32;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    AlterStream, Classified, CreateStream, CreateStreamError, DeleteStream, EmptyStream, ErrorKind, MoveReplicas,
-    ReplicaChange, ReplicationFactor, SetStreamReadonly,
+    AlterStream, Classified, CreateStream, DeleteStream, ErrorKind, MoveReplicas, REPLICAS_DEFAULT, ReplicaChange,
+    ReplicationFactor, SetStreamReadonly, TrimStream,
 };
 use liftbridge_gate::Need;
-use liftbridge_types::{StreamName, Subject};
+use liftbridge_types::{LogPosition, StreamName, Subject};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::settings::parse_changes;
 use crate::context::Caller;
 use crate::refusal::{Code, Refusal, quoted};
-
-/// With three replicas, a stream works on and loses nothing when one server fails.
-const REPLICAS_DEFAULT: u32 = 3;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -61,29 +58,15 @@ pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> 
         return Err(wrong("subject", &"no message can match a subject with something behind its `>`"));
     }
     let overrides = parse_changes(new.settings)?.for_new_stream();
-    // Only servers that are up are listed, so two of them may be a cluster of three. One server has a majority only if
-    // it is the whole cluster.
-    let is_alone = || {
-        let question = gate.ask(Need::on_cluster(Action::FetchMetadata));
-        question.is_ok_and(|question| broker.admin().describe_brokers(&question).len() == 1)
+    let replicas = match new.replicas {
+        Some(count) => count.get(),
+        None => broker.streams().default_replicas(REPLICAS_DEFAULT).await,
     };
-    let mut replicas = new.replicas.map_or_else(|| if is_alone() { 1 } else { REPLICAS_DEFAULT }, NonZeroU32::get);
     let partitions = new.partitions.map_or(1, NonZeroU32::get);
-    loop {
-        let create = CreateStream {
-            name: name.clone(),
-            subject: subject.clone(),
-            group: None,
-            partitions,
-            replication_factor: ReplicationFactor::Count(replicas),
-            overrides: overrides.clone(),
-        };
-        match gate.change(create, |it| broker.streams().create_stream(it)).await? {
-            Err(CreateStreamError::TooManyReplicas { .. }) if new.replicas.is_none() && replicas > 1 => replicas -= 1,
-            Err(error) => return Err(refused(&new.name, &error)),
-            Ok(()) => return Ok(json!({ "name": new.name, "partition_count": partitions, "replicas": replicas })),
-        }
-    }
+    let replication_factor = ReplicationFactor::Count(replicas);
+    let create = CreateStream { name, subject, group: None, partitions, replication_factor, overrides };
+    gate.change(create, |it| broker.streams().create_stream(it)).await?.map_err(|error| refused(&new.name, &error))?;
+    Ok(json!({ "name": new.name, "partition_count": partitions, "replicas": replicas }))
 }
 
 /// The parts are changed one after the other. A part that is as wanted is left out, so a client can repeat the request.
@@ -126,8 +109,9 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
 }
 
 pub(super) async fn empty(Caller { broker, gate }: &Caller, name: &str) -> Result<Value, Refusal> {
-    let emptied = gate.change(EmptyStream { name: name.to_owned() }, |it| broker.admin().empty_stream(it)).await?;
-    Ok(json!({ "removed": emptied.map_err(|it| refused(name, &it))? }))
+    let trim = TrimStream { name: name.to_owned(), partition: None, before: LogPosition::End };
+    let moves = gate.change(trim, |it| broker.admin().trim_stream(it)).await?.map_err(|it| refused(name, &it))?;
+    Ok(json!({ "removed": moves.iter().map(|moved| moved.skipped).fold(0, u64::saturating_add) }))
 }
 
 pub(super) async fn delete(Caller { broker, gate }: &Caller, name: &str) -> Result<(), Refusal> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use liftbridge_auth::{
-    AccessChange, Action, ActionSet, Explanation, Holder, Identity, Limit, Password, Quota, Resource, Rule, Scope,
-    Source, UserWrite, check_name,
+    AccessChange, Action, ActionSet, Explanation, Holder, Identity, Limit, Password, Resource, Rule, Scope, Source,
+    UserWrite, check_name,
 };
-use liftbridge_gate::{AccessError, Changed, Need};
+use liftbridge_gate::{AccessError, Changed, Need, QuotaChanges};
 use liftbridge_types::{parse_size, size_text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -136,7 +136,7 @@ pub(super) async fn change(call: &Call<'_>, edit: AccessEdit) -> Result<Value, R
     let role_change = |role: &str, added, removed| {
         Ok::<_, Refusal>(AccessChange::PutRole { name: check_name(role).map_err(failed)?, added, removed })
     };
-    let changes = match edit {
+    let change = match edit {
         AccessEdit::PutUser { name, password, is_new } => {
             let name = Identity::check_user_name(&name).map_err(failed)?;
             let write = if is_new { UserWrite::Create } else { UserWrite::Replace };
@@ -147,30 +147,34 @@ pub(super) async fn change(call: &Call<'_>, edit: AccessEdit) -> Result<Value, R
             let actions = ActionSet::named(actions.split(',').map(str::trim)).map_err(failed)?;
             let (target, scope) = (target.parse().map_err(failed)?, Scope::written(kind, name).map_err(failed)?);
             let rule = Rule { target, scope, denies, actions }.checked().map_err(failed)?;
-            vec![AccessChange::AddRules { rules: vec![rule], if_version: None }]
+            AccessChange::AddRules { rules: vec![rule], if_version: None }
         }
         AccessEdit::RemoveRule { rule } => {
             // Names may have blanks, so the text cannot be parsed.
             let found = caller.visible_rules()?.1.into_iter().find(|known| known.to_string() == rule);
-            vec![AccessChange::RevokeRules {
+            AccessChange::RevokeRules {
                 rules: vec![found.ok_or_else(|| failed("there is no such rule"))?],
                 if_version: None,
-            }]
+            }
         }
-        AccessEdit::RemoveUser { name } => vec![AccessChange::RemoveUser(check_name(&name).map_err(failed)?)],
+        AccessEdit::RemoveUser { name } => AccessChange::RemoveUser(check_name(&name).map_err(failed)?),
         AccessEdit::AddMember { role, member } => {
-            vec![role_change(&role, vec![member.parse().map_err(failed)?], Vec::new())?]
+            role_change(&role, vec![member.parse().map_err(failed)?], Vec::new())?
         }
         AccessEdit::RemoveMember { role, member } => {
-            vec![role_change(&role, Vec::new(), vec![member.parse().map_err(failed)?])?]
+            role_change(&role, Vec::new(), vec![member.parse().map_err(failed)?])?
         }
-        AccessEdit::PutQuota { holder, limits } => quota_changes(call, holder.holder()?, &limits)?,
+        AccessEdit::PutQuota { holder, limits } => {
+            let holder = holder.holder()?;
+            let mut changes = quota_changes(&limits)?;
+            // The form sends all its fields. One that was empty before is no change, and needs no audit record.
+            let before = caller.view_access()?.quotas.get(&holder).copied().unwrap_or_default();
+            changes.removed.retain(|limit| before.get(*limit).is_some());
+            let changed = caller.change_quota(broker, holder, changes).await;
+            return changed.transpose().map_or_else(|| Ok(json!({ "behind": [] })), answer);
+        }
     };
-    let mut last = json!({ "behind": [] });
-    for change in changes {
-        last = answer(caller.change_access(broker, change).await)?;
-    }
-    Ok(last)
+    answer(caller.change_access(broker, change).await)
 }
 
 fn answer(outcome: Result<Changed, AccessError>) -> Result<Value, Refusal> {
@@ -181,17 +185,12 @@ fn answer(outcome: Result<Changed, AccessError>) -> Result<Value, Refusal> {
     }
 }
 
-fn quota_changes(
-    call: &Call<'_>,
-    holder: Holder,
-    limits: &BTreeMap<String, String>,
-) -> Result<Vec<AccessChange>, Refusal> {
-    let before = call.caller.view_access()?.quotas.get(&holder).copied().unwrap_or_default();
-    let (mut set, mut removed) = (Quota::default(), Vec::new());
+fn quota_changes(limits: &BTreeMap<String, String>) -> Result<QuotaChanges, Refusal> {
+    let mut changes = QuotaChanges::default();
     for (name, text) in limits {
         let limit = Limit::named(name).ok_or_else(|| failed("there is no such limit"))?;
         if text.trim().is_empty() {
-            removed.extend(before.get(limit).map(|_| limit));
+            changes.removed.push(limit);
             continue;
         }
         let (value, example) =
@@ -199,10 +198,9 @@ fn quota_changes(
         let value = value
             .filter(|value| *value > 0)
             .ok_or_else(|| failed(format!("`{name}` is above 0, such as {example}")))?;
-        set.set(limit, Some(value));
+        changes.set.set(limit, Some(value));
     }
-    let put = (set != Quota::default()).then(|| AccessChange::PutQuota(holder.clone(), set));
-    Ok(put.into_iter().chain((!removed.is_empty()).then_some(AccessChange::RemoveQuota(holder, removed))).collect())
+    Ok(changes)
 }
 
 fn parse_resource(text: &str) -> Result<Resource<'_>, Refusal> {

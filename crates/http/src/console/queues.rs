@@ -1,17 +1,21 @@
 //! Queues, their moves, their dead letters, and the replay of those.
 
+use std::collections::BTreeMap;
+
 use futures_util::{StreamExt as _, stream};
+use liftbridge_auth::Action;
 use liftbridge_broker::{
-    DeadLetterCursor, DeadLetterFilter, DescribedQueue, QueuePartition, ReadDeadLetters, Replay, SeekQueue, SeekTo,
-    StoredDeadLetter, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DescribedQueue, QueuePartition, ReadDeadLetters, Replay, SeekMode, SeekQueue,
+    SeekTo, StoredDeadLetter, named_streams,
 };
+use liftbridge_gate::Need;
 use liftbridge_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::call::{Call, ROWS_MAX, failed};
 use super::message_view::view;
-use crate::admin::{Target, is_found, targets};
+use crate::admin::{MoveRequest, Moved, is_found};
 use crate::read::Match;
 use crate::refusal::Refusal;
 
@@ -91,25 +95,28 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
 }
 
 /// Moves a queue without members, as a group is moved.
-pub(super) async fn move_queue(call: &Call<'_>, target: Target) -> Result<Value, Refusal> {
+pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<Value, Refusal> {
     let Call { broker, caller, .. } = call;
     let DescribedQueue { queue, partitions, .. } = caller.describe_queue(broker, call.text("queue")).await?;
     broker.queues().check_no_workers(&queue).await?;
-    let own = Vec::from_iter(partitions.iter().filter(|it| it.stream.as_str() == target.stream).map(|it| &it.progress));
-    if own.is_empty() {
-        return Err(failed("the queue does not read this stream"));
+    let mut current = BTreeMap::new();
+    for QueuePartition { stream, progress, .. } in &partitions {
+        let partition = progress.head.id.stream_partition.partition;
+        if stream.as_str() == request.stream && request.partition.is_none_or(|number| number == partition.get()) {
+            current.insert(partition, Some(progress.oldest));
+        }
     }
-    let before = own.iter().map(|it| (it.head.id.stream_partition.partition, it.oldest)).collect();
-    let targets = targets(&call.client(), &target, &before).await?;
-    let answer = targets.shown(broker, &before);
-    if !target.preview {
-        let stream_partitions = own.iter().map(|it| it.head.id.stream_partition);
-        let to = SeekTo::Offsets(
-            stream_partitions.filter_map(|it| Some((it, *targets.offsets.get(&it.partition)?))).collect(),
-        );
-        caller.seek_queue(broker, SeekQueue { queue, stream: Some(target.stream), partition: None, to }).await?;
+    if current.is_empty() {
+        return Err(failed("the queue does not read this stream or partition"));
     }
-    Ok(answer)
+    let question = caller.ask(Need::on(Action::Subscribe, &request.stream))?;
+    let moves =
+        broker.queues().plan_seek(&question, &request.stream, &current, request.position()?, request.mode()).await?;
+    if request.mode() == SeekMode::Apply {
+        let to = SeekTo::Offsets(SeekTo::offsets_of(&moves));
+        caller.seek_queue(broker, SeekQueue { queue, stream: Some(request.stream), partition: None, to }).await?;
+    }
+    Ok(json!(Moved::of(&moves)))
 }
 
 /// The oldest dead letters that wait for a replay.

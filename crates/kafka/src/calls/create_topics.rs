@@ -77,7 +77,7 @@ async fn create(
     is_dry_run: bool,
 ) -> Result<CreatableTopicResult, Failure> {
     let assignments = assignments_of(client, topic)?;
-    let (partitions, replicas) = counts_of(client, topic, &assignments)?;
+    let (partitions, replicas) = counts_of(client, broker, topic, &assignments).await?;
     let configs = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
     let (subject, overrides) = OwnConfigs::of_new_topic(configs)?;
     let name = topic_name(&topic.name)?;
@@ -163,22 +163,27 @@ fn alike<'a>(
 }
 
 /// The numbers of partitions and of replicas.
-fn counts_of(
+async fn counts_of(
     client: &Client,
+    broker: &Broker,
     topic: &CreatableTopic,
     assignments: &[Vec<String>],
 ) -> Result<(u32, u32), CreateStreamError> {
     let count = |length: usize| u32::try_from(length).unwrap_or(u32::MAX);
-    let (defaults, brokers) = (client.context.config.topics, count(client.nodes().all.len()));
+    let defaults = client.context.config.topics;
     let (partitions, factor) = match (assignments.first(), topic.num_partitions, i32::from(topic.replication_factor)) {
         (Some(first), ..) => (count(assignments.len()), count(first.len())),
         (None, ..=-2 | 0, _) => return Err(CreateStreamError::NoPartitions),
         (None, _, factor @ (..=-2 | 0)) => return Err(CreateStreamError::NoReplicas { factor: factor.into() }),
         (None, partitions, factor) => (
             partitions.try_into().unwrap_or(defaults.partitions),
-            factor.try_into().unwrap_or(defaults.replicas.min(brokers)),
+            match factor {
+                DEFAULT => broker.streams().default_replicas(defaults.replicas).await,
+                _ => factor.unsigned_abs(),
+            },
         ),
     };
+    let brokers = count(client.nodes().all.len());
     if partitions > PARTITIONS_PER_STREAM_MAX {
         return Err(CreateStreamError::TooManyPartitions { partitions, limit: PARTITIONS_PER_STREAM_MAX });
     }

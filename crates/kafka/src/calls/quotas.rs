@@ -1,7 +1,7 @@
 //! `DescribeClientQuotas` and `AlterClientQuotas`, on the quotas of all listeners.
 
-use liftbridge_auth::{AccessChange, Action, Holder, Kind, Limit, Quota, check_name};
-use liftbridge_gate::Need;
+use liftbridge_auth::{Action, Holder, Kind, Limit, Quota, check_name};
+use liftbridge_gate::{Need, QuotaChanges};
 use liftbridge_kafka_codec::messages::alter_client_quotas::{self, EntryResult, Op};
 use liftbridge_kafka_codec::messages::describe_client_quotas::{self, Component, Entity, Entry, Value};
 use liftbridge_kafka_codec::{Double, ErrorCode};
@@ -130,12 +130,10 @@ pub(super) async fn alter(
             if is_too_long {
                 return Err(invalid(format!("a request may change {ENTRIES_MAX} quotas")));
             }
-            for change in changes_of(holder_of(&entity)?, &ops)?.into_iter().filter(|_| !request.validate_only) {
-                match client.caller.change_access(client.broker(), change).await.map_err(Failure::from) {
-                    // Kafka lets a client remove a limit that is not set.
-                    Err(Failure { code: ErrorCode::RESOURCE_NOT_FOUND, .. }) => {}
-                    changed => _ = changed?,
-                }
+            let holder = holder_of(&entity)?;
+            let changes = changes_of(&ops)?;
+            if !request.validate_only {
+                client.caller.change_quota(client.broker(), holder, changes).await?;
             }
             Ok(())
         };
@@ -146,8 +144,9 @@ pub(super) async fn alter(
 }
 
 /// Checks all operations before any change is made.
-fn changes_of(holder: Holder, ops: &[Op]) -> Result<Vec<AccessChange>, Failure> {
-    let (mut set, mut changes, mut seen) = (Quota::default(), Vec::new(), Vec::new());
+fn changes_of(ops: &[Op]) -> Result<QuotaChanges, Failure> {
+    let mut changes = QuotaChanges::default();
+    let mut seen = Vec::new();
     for Op { key, value, remove } in ops {
         let Some(limit) = Limit::ALL.into_iter().find(|limit| key_of(*limit) == key) else {
             // Operators for Kubernetes remove each limit that their user does not have.
@@ -162,15 +161,14 @@ fn changes_of(holder: Holder, ops: &[Op]) -> Result<Vec<AccessChange>, Failure> 
         }
         seen.push(limit);
         if *remove {
-            changes.push(AccessChange::RemoveQuota(holder.clone(), vec![limit]));
+            changes.removed.push(limit);
         } else {
-            set.set(
+            changes.set.set(
                 limit,
                 Some(whole(value.get()).ok_or_else(|| invalid(format!("`{key}` is a whole number above 0")))?),
             );
         }
     }
-    changes.extend((set != Quota::default()).then_some(AccessChange::PutQuota(holder, set)));
     Ok(changes)
 }
 

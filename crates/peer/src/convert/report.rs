@@ -202,13 +202,19 @@ fn details(v1::StreamDetails { partitions, rates }: v1::StreamDetails) -> Stream
     StreamDetails { partitions: partitions.into_iter().filter_map(partition).collect(), rates }
 }
 
-fn wire_group(KeptGroup { state, members, places }: KeptGroup) -> v1::KeptGroup {
+fn wire_group(KeptGroup { state, members, places, offsets }: KeptGroup) -> v1::KeptGroup {
     let member = |MemberView { id, streams, partitions }| {
         let partitions = partitions.into_iter().map(|(stream, partitions)| v1::ReadPartitions { stream, partitions });
         v1::GroupMember { id, streams, partitions: partitions.collect() }
     };
+    let offset = |(GroupPartition { stream, partition }, offset): (_, Offset)| v1::KafkaMove {
+        stream,
+        partition,
+        offset: Some(offset.get()),
+    };
     v1::KeptGroup {
         state: state.unwrap_or_default(),
+        offsets: offsets.into_iter().map(offset).collect(),
         members: members.into_iter().map(member).collect(),
         places: places
             .into_iter()
@@ -217,14 +223,18 @@ fn wire_group(KeptGroup { state, members, places }: KeptGroup) -> v1::KeptGroup 
     }
 }
 
-fn group(v1::KeptGroup { state, members, places }: v1::KeptGroup) -> KeptGroup {
+fn group(v1::KeptGroup { state, members, places, offsets }: v1::KeptGroup) -> KeptGroup {
     let member = |v1::GroupMember { id, streams, partitions }| MemberView {
         id,
         streams,
         partitions: partitions.into_iter().map(|it| (it.stream, it.partitions)).collect(),
     };
+    let offset = |v1::KafkaMove { stream, partition, offset }| {
+        Some((GroupPartition { stream, partition }, Offset::new(offset?)))
+    };
     KeptGroup {
         state: Some(state).filter(|state| !state.is_empty()),
+        offsets: offsets.into_iter().filter_map(offset).collect(),
         members: members.into_iter().map(member).collect(),
         places: places
             .into_iter()

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, ReleaseNames, SetMaintenance,
-    ShownSetting, UpgradeState,
+    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, REPLICAS_DEFAULT, ReleaseNames,
+    SetMaintenance, ShownSetting, UpgradeState,
 };
 use liftbridge_gate::{Caller, Need, SetLogLevels};
 use liftbridge_proto::v1;
@@ -14,7 +14,7 @@ use liftbridge_types::ProducerName;
 use tonic::{Request, Response, Status};
 
 use super::admission::{Call, ask};
-use super::service::unary;
+use super::service::calls;
 use super::{ApiService, status};
 
 const DIAGNOSE: Need<'static> = Need::on_cluster(Action::Diagnose);
@@ -23,63 +23,33 @@ const BLOCKED_QUEUES_MAX: usize = 1000;
 /// The most bytes of the metrics page in an answer.
 const METRICS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-#[tonic::async_trait]
-impl Operations for ApiService {
-    async fn list_producer_names(
-        &self,
-        request: Request<v1::ListProducerNamesRequest>,
-    ) -> Result<Response<v1::ListProducerNamesResponse>, Status> {
-        unary!(self.on_list_producer_names(request) as "ListProducerNames")
-    }
-
-    async fn release_producer_names(
-        &self,
-        request: Request<v1::ReleaseProducerNamesRequest>,
-    ) -> Result<Response<v1::ReleaseProducerNamesResponse>, Status> {
-        unary!(self.on_release_producer_names(request) as "ReleaseProducerNames")
-    }
-
-    async fn describe_servers(
-        &self,
-        request: Request<v1::DescribeServersRequest>,
-    ) -> Result<Response<v1::DescribeServersResponse>, Status> {
-        unary!(self.on_describe_servers(request) as "DescribeServers")
-    }
-
-    async fn finalize_upgrade(
-        &self,
-        request: Request<v1::FinalizeUpgradeRequest>,
-    ) -> Result<Response<v1::DescribeServersResponse>, Status> {
-        unary!(self.on_finalize_upgrade(request) as "FinalizeUpgrade")
-    }
-
-    async fn set_maintenance(
-        &self,
-        request: Request<v1::SetMaintenanceRequest>,
-    ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
-        unary!(self.on_set_maintenance(request) as "SetMaintenance")
-    }
-
-    async fn show_settings(
-        &self,
-        request: Request<v1::ShowSettingsRequest>,
-    ) -> Result<Response<v1::ShowSettingsResponse>, Status> {
-        unary!(self.on_show_settings(request) as "ShowSettings")
-    }
-
-    async fn set_log_levels(
-        &self,
-        request: Request<v1::SetLogLevelsRequest>,
-    ) -> Result<Response<v1::SetLogLevelsResponse>, Status> {
-        unary!(self.on_set_log_levels(request) as "SetLogLevels")
-    }
-
-    async fn diagnose(&self, request: Request<v1::DiagnoseRequest>) -> Result<Response<v1::DiagnoseResponse>, Status> {
-        unary!(self.on_diagnose(request) as "Diagnose")
-    }
+calls! {
+    impl Operations;
+    "DescribeServers" describe_servers on_describe_servers(DescribeServersRequest) -> DescribeServersResponse;
+    "FinalizeUpgrade" finalize_upgrade on_finalize_upgrade(FinalizeUpgradeRequest) -> DescribeServersResponse;
+    "SetMaintenance" set_maintenance on_set_maintenance(SetMaintenanceRequest) -> SetMaintenanceResponse;
+    "ShowSettings" show_settings on_show_settings(ShowSettingsRequest) -> ShowSettingsResponse;
+    "SetLogLevels" set_log_levels on_set_log_levels(SetLogLevelsRequest) -> SetLogLevelsResponse;
+    "Diagnose" diagnose on_diagnose(DiagnoseRequest) -> DiagnoseResponse;
+    "ListProducerNames" list_producer_names on_list_producer_names(ListProducerNamesRequest)
+        -> ListProducerNamesResponse;
+    "ReleaseProducerNames" release_producer_names on_release_producer_names(ReleaseProducerNamesRequest)
+        -> ReleaseProducerNamesResponse;
+    "SeekGroup" seek_group on_seek_group(SeekGroupRequest) -> PartitionMoves;
+    "MeasureLag" measure_lag on_measure_lag(MeasureLagRequest) -> MeasureLagResponse;
+    "TrimStream" trim_stream on_trim_stream(TrimStreamRequest) -> PartitionMoves;
+    "StreamDefaults" stream_defaults on_stream_defaults(StreamDefaultsRequest) -> StreamDefaultsResponse;
 }
 
 impl ApiService {
+    async fn on_stream_defaults(
+        &self,
+        Call { caller, request }: Call<v1::StreamDefaultsRequest>,
+    ) -> Result<v1::StreamDefaultsResponse, Status> {
+        caller.confirm(&Need::on(Action::CreateStream, &request.get_ref().stream)).map_err(status::refused)?;
+        Ok(v1::StreamDefaultsResponse { replicas: self.broker.streams().default_replicas(REPLICAS_DEFAULT).await })
+    }
+
     async fn on_describe_servers(
         &self,
         call: Call<v1::DescribeServersRequest>,

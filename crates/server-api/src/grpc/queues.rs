@@ -3,7 +3,7 @@
 mod convert;
 mod work;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{
@@ -13,10 +13,11 @@ use liftbridge_gate::{QueueRefusal, Taken};
 use liftbridge_proto::v1::queues_server::Queues;
 use liftbridge_proto::v1::{self, seek_queue_request::To};
 use liftbridge_queues::QueueError;
-use liftbridge_types::{Offset, QueueStart};
+use liftbridge_types::{LogPosition, Offset, QueueStart};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::admission::Call;
+use super::positions::parse_position;
 use super::service::{ApiService, calls};
 use super::status;
 
@@ -110,12 +111,15 @@ impl ApiService {
 
     async fn on_seek_queue(&self, call: Call<v1::SeekQueueRequest>) -> Result<v1::DescribedQueue, Status> {
         let (caller, v1::SeekQueueRequest { queue, stream, partition, to }) = call.into_parts();
-        let to = match to {
-            Some(To::Offset(offset)) => Some(SeekTo::Offset(Offset::new(offset))),
-            Some(To::Start(start)) => QueueStart::parse(&start).map(SeekTo::Start),
-            None => None,
-        };
-        let to = to.ok_or_else(|| status::invalid(&"a queue moves to an offset, `earliest`, `new` or a time"))?;
+        let to = SeekTo::Position(match to {
+            Some(To::Offset(offset)) => LogPosition::Offset(Offset::new(offset)),
+            // In this field a number alone is released as a Unix time.
+            Some(To::Start(text)) => match QueueStart::parse(&text) {
+                Some(start) => start.position_at(SystemTime::now().into()),
+                None => parse_position(&text)?,
+            },
+            None => return Err(status::invalid(&"the request names no position")),
+        });
         let (queue, stream) = (caller.find_queue(&self.broker, &queue).await.map_err(refused)?, Some(stream));
         let request = SeekQueue { queue: queue.clone(), stream: stream.filter(|it| !it.is_empty()), partition, to };
         caller.seek_queue(&self.broker, request).await.map_err(refused)?;

@@ -104,6 +104,30 @@ fn admin_cases() -> Vec<Case> {
     ]
 }
 
+fn operations_cases() -> Vec<Case> {
+    let maintain = &["MaintainCluster cluster"];
+    let diagnose = &["Diagnose cluster"];
+    let streams = ["orders".to_owned()];
+    vec![
+        ("DescribeServers", Vec::new(), &["ClusterStatus cluster"]),
+        ("FinalizeUpgrade", Vec::new(), maintain),
+        ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
+        ("ListProducerNames", Vec::new(), diagnose),
+        ("ReleaseProducerNames", message!(v1::ReleaseProducerNamesRequest { name: "none" }), maintain),
+        ("ShowSettings", Vec::new(), diagnose),
+        ("SetLogLevels", Vec::new(), diagnose),
+        ("Diagnose", Vec::new(), diagnose),
+        (
+            "SeekGroup",
+            message!(v1::SeekGroupRequest { group: "idle", streams: streams, to: "end" }),
+            &["DescribeConsumerGroups group:idle", "JoinConsumerGroup group:idle", "Subscribe stream:orders"],
+        ),
+        ("MeasureLag", message!(v1::MeasureLagRequest { stream: "s" }), &["ExplainPartition stream:s"]),
+        ("TrimStream", message!(v1::TrimStreamRequest { stream: "s", before: "end" }), &["TrimPartition stream:s"]),
+        ("StreamDefaults", message!(v1::StreamDefaultsRequest { stream: "s" }), &["CreateStream stream:s"]),
+    ]
+}
+
 fn access_cases() -> Vec<Case> {
     let (manage, view, users, quotas) =
         (&["ManageAccess cluster"], &["ViewAccess cluster"], &["ManageUsers cluster"], &["ManageQuotas cluster"]);
@@ -166,17 +190,6 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("DescribeProducers", of_orders(None), &["ExplainPartition stream:orders"]),
         ("DescribeProducers", of_orders(Some(7)), &["Publish stream:orders"]),
     ];
-    let (maintain, diagnose) = (&["MaintainCluster cluster"], &["Diagnose cluster"]);
-    let operations: Vec<Case> = vec![
-        ("DescribeServers", Vec::new(), &["ClusterStatus cluster"]),
-        ("FinalizeUpgrade", Vec::new(), maintain),
-        ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
-        ("ListProducerNames", Vec::new(), diagnose),
-        ("ReleaseProducerNames", message!(v1::ReleaseProducerNamesRequest { name: "none" }), maintain),
-        ("ShowSettings", Vec::new(), diagnose),
-        ("SetLogLevels", Vec::new(), diagnose),
-        ("Diagnose", Vec::new(), diagnose),
-    ];
     let named = |rpc| vec![(rpc, Vec::new(), &[][..])];
     let open_in = v1::TransactionPartition { stream: "orders".into(), partition: 0 };
     let last = [v1::LastMessage { stream: "orders".into(), ..Default::default() }];
@@ -202,7 +215,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
         ("liftbridge.v1.Transactions", transactions),
-        ("liftbridge.v1.Operations", operations),
+        ("liftbridge.v1.Operations", operations_cases()),
         ("liftbridge.v1.Archive", archive_cases()),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {

@@ -1,15 +1,15 @@
 //! `groups lag`: shows how many messages of each partition a group has not processed yet.
 //!
-//! The servers have the same rule for their metrics and the console: every partition of each stream that the members
-//! read, or in which the group has a position. Without a position, all messages of the partition count.
+//! The server counts the messages, as it does for its metrics and the console. The rows are the partitions of each
+//! stream that the members read, or in which the group has a position.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use liftbridge_client::{Client, ExplainedLog, Offset};
-use liftbridge_types::offsets_in_gaps;
+use liftbridge_client::{Client, Code, Offset, PartitionName};
 use serde::Serialize;
 
-use super::{GroupArguments, LogOfGroup, existing, log_of};
+use super::older_clusters::LogOfGroup;
+use super::{GroupArguments, existing};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, table};
@@ -32,6 +32,8 @@ pub(crate) struct LagArguments {
 
 #[derive(Debug, Serialize)]
 struct LagRow {
+    #[serde(skip)]
+    name: PartitionName,
     stream: String,
     partition: u32,
     /// The offset of the next message. `None` if the group has committed no position.
@@ -69,36 +71,25 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
         return Err(Failure::NoSuchGroup { group: group.clone() });
     }
     let mut rows = Vec::new();
-    let mut gaps = BTreeMap::new();
-    for stream in &streams {
-        // An older server has no links, and a client that may not read the stream does not learn of its gaps.
-        gaps.insert(stream.clone(), client.links().gaps(stream).await.unwrap_or_default());
-    }
     for name in of_streams(client, &Vec::from_iter(streams)).await? {
-        let gaps = gaps.get(&name.stream).and_then(|it| it.get(&name.partition.get())).map_or(&[][..], Vec::as_slice);
         let found = match &kafka_offsets {
             Some(offsets) => Ok(offsets.iter().find(|(of, _)| *of == name).map(|(_, offset)| *offset)),
-            None => client.fetch_group_position(group, &name.stream, name.partition).await.map_err(Failure::from),
+            None => client.fetch_group_position(group, &name.stream, name.partition).await,
         };
-        let log = log_of(client, &name).await;
-        let consumer = members.iter().find(|member| member.partitions.contains(&name)).map(|member| member.id.clone());
-        // An error in one partition must not hide the others.
-        let failure = found.as_ref().err().or(log.as_ref().err()).map(ToString::to_string);
-        let (known, position, log) = (found.is_ok(), found.ok().flatten(), log.ok());
         rows.push(LagRow {
+            consumer: members.iter().find(|member| member.partitions.contains(&name)).map(|member| member.id.clone()),
+            // An error in one partition must not hide the others.
+            failure: found.as_ref().err().map(ToString::to_string),
+            position: found.ok().flatten().map(Offset::get),
+            end: None,
+            lag: None,
+            stream: name.stream.clone(),
             partition: name.partition.get(),
-            stream: name.stream,
-            position: position.map(Offset::get),
-            end: log.as_ref().map(|log| log.offsets.high_watermark.get()),
-            lag: log.filter(|_| known).and_then(|LogOfGroup { offsets, markers }| {
-                let waiting = position.unwrap_or_default().max(offsets.log_start)..offsets.high_watermark;
-                let markers = markers.start.max(waiting.start)..markers.end.min(waiting.end);
-                let marker_count = markers.end.since(markers.start).saturating_sub(offsets_in_gaps(gaps, &markers));
-                Some(lag(position, offsets)?.saturating_sub(offsets_in_gaps(gaps, &waiting) + marker_count))
-            }),
-            consumer,
-            failure,
+            name,
         });
+    }
+    for of_stream in rows.chunk_by_mut(|one, next| one.stream == next.stream) {
+        measure(client, of_stream).await;
     }
     // A position in an earlier stream of the same name is listed, and does not count.
     let used = rows.iter().filter(|row| row.position.is_some() || row.failure.is_some()).map(|row| row.stream.clone());
@@ -108,14 +99,47 @@ pub(super) async fn run(arguments: &LagArguments, client: &Client, output: &mut 
     output.result(&rows, || table(&header, rows.iter().map(LagRow::cells)))
 }
 
-/// The number of messages that a group has not processed yet. `None` if its position lies after the end of the
-/// partition.
-fn lag(position: Option<Offset>, log: ExplainedLog) -> Option<u64> {
-    let next = position.unwrap_or_default().max(log.log_start);
-    (next <= log.log_end).then(|| log.high_watermark.since(next))
+/// Asks for the ends and the lags of the rows of one stream.
+async fn measure(client: &Client, rows: &mut [LagRow]) {
+    let Some(stream) = rows.first().map(|row| row.stream.clone()) else { return };
+    let positions = rows.iter().filter_map(|row| Some((row.name.partition, Offset::new(row.position?)))).collect();
+    match client.measure_lag(&stream, &positions).await {
+        Ok(lags) => {
+            for row in rows {
+                match lags.get(&row.name.partition) {
+                    Some(lag) => row.set(lag.end, lag.messages),
+                    None => row.fail(&Failure::NoLeader { partition: row.name.clone() }),
+                }
+            }
+        }
+        Err(error) if error.code == Code::Unimplemented => measure_in_older_cluster(client, &stream, rows).await,
+        Err(error) => rows.iter_mut().for_each(|row| row.fail(&error)),
+    }
+}
+
+async fn measure_in_older_cluster(client: &Client, stream: &str, rows: &mut [LagRow]) {
+    // A server may be too old for links, and a client that may not read the stream does not learn of its gaps.
+    let gaps = client.links().gaps(stream).await.unwrap_or_default();
+    for row in rows {
+        let gaps = gaps.get(&row.partition).map_or(&[][..], Vec::as_slice);
+        match LogOfGroup::fetch(client, &row.name).await {
+            Ok(log) => row.set(log.offsets.high_watermark, log.lag(row.position.map(Offset::new), gaps)),
+            Err(failure) => row.fail(&failure),
+        }
+    }
 }
 
 impl LagRow {
+    fn set(&mut self, end: Offset, lag: Option<u64>) {
+        self.end = Some(end.get());
+        // Without its position, the lag of the group is unknown.
+        self.lag = lag.filter(|_| self.failure.is_none());
+    }
+
+    fn fail(&mut self, reason: &impl ToString) {
+        self.failure.get_or_insert_with(|| reason.to_string());
+    }
+
     fn cells(&self) -> Vec<String> {
         let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let without_lag = if self.failure.is_some() { UNKNOWN } else { BEYOND_END };
@@ -127,27 +151,5 @@ impl LagRow {
             self.lag.map_or_else(|| without_lag.to_owned(), |lag| lag.to_string()),
             or_dash(self.consumer.clone()),
         ]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[track_caller]
-    fn check(position: Option<u64>, expected: Option<u64>) {
-        let log =
-            ExplainedLog { log_start: Offset::new(10), high_watermark: Offset::new(15), log_end: Offset::new(17) };
-        assert_eq!(lag(position.map(Offset::new), log), expected);
-    }
-
-    #[test]
-    fn messages_that_are_not_kept_any_more_do_not_count_as_lag() {
-        check(None, Some(5));
-        check(Some(3), Some(5));
-        check(Some(12), Some(3));
-        check(Some(15), Some(0));
-        check(Some(17), Some(0));
-        check(Some(18), None);
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::StreamExt;
-use liftbridge_client::{Client, Offset, PartitionId, PartitionName, Start, Stop, Subscribe, SubscribeError};
+use liftbridge_client::{Client, Code, GroupSeek, LogPosition, Offset, PartitionId, PartitionMove, PartitionName};
 use serde::Serialize;
 
-use super::{GroupArguments, ResolvedGroup, log_of};
+use super::older_clusters::{self, IfPaused};
+use super::{GroupArguments, ResolvedGroup};
 use crate::commands::partitions::of_streams;
 use crate::failure::Failure;
 use crate::output::{Output, note, table};
@@ -16,10 +16,10 @@ use crate::values;
 pub(crate) struct SeekArguments {
     #[command(flatten)]
     positions: PositionArguments,
-    /// Where to go on: earliest, latest, new, offset:N, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24
-    /// (UTC), time:1798106400 or -1h. A time is that at which a message was stored.
-    #[arg(long, value_parser = values::start, allow_hyphen_values = true, value_name = "POSITION")]
-    to: Start,
+    /// Where to go on: earliest or start, latest, new or end, an offset, or a time such as 2026-12-24T10:00:00+01:00,
+    /// 2026-12-24 (UTC), time:1798106400 or -1h. A time is that at which a message was stored.
+    #[arg(long, value_parser = values::position, allow_hyphen_values = true, value_name = "POSITION")]
+    to: LogPosition,
 }
 
 #[derive(Debug, clap::Args)]
@@ -62,20 +62,49 @@ struct Move {
 
 pub(super) async fn run(arguments: &SeekArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let SeekArguments { positions, to } = arguments;
-    let (resolved, mut moves) = (positions.check(client).await?, Vec::new());
-    if let (ResolvedGroup::Kafka(_), Start::Time(_)) = (&resolved, to) {
-        note!("note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times");
-    }
-    for name in positions.partitions(client).await? {
-        let from = positions.find(&resolved, &name, client).await?;
-        let mut to = positions.resolve(client, &name, from, *to).await?;
-        // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
-        if matches!(resolved, ResolvedGroup::Kafka(_)) {
-            to = to.max(log_of(client, &name).await?.offsets.log_start);
+    let resolved = positions.check(client).await?;
+    let mut seek = GroupSeek::new(&positions.streams, *to);
+    if let ResolvedGroup::Kafka(_) = resolved {
+        seek = seek.kafka();
+        if let LogPosition::Time(_) = to {
+            note!(
+                "note: this goes by when messages were stored; `kafka-consumer-groups` goes by their producers' times"
+            );
         }
+    }
+    if let Some(partition) = positions.partition {
+        seek = seek.partition(partition);
+    }
+    if positions.dry_run {
+        seek = seek.dry_run();
+    }
+    let moves = match client.seek_group(&positions.named.group, seek).await {
+        Err(error) if error.code == Code::Unimplemented => {
+            return seek_in_older_cluster(arguments, &resolved, client, output).await;
+        }
+        answer => answer?,
+    };
+    let row = |PartitionMove { stream, partition, from, to, .. }| {
+        MoveRow::of(Move { name: PartitionName { stream, partition }, from, to: Some(to) })
+    };
+    report(&Vec::from_iter(moves.into_iter().map(row)), output)
+}
+
+async fn seek_in_older_cluster(
+    SeekArguments { positions, to }: &SeekArguments,
+    group: &ResolvedGroup,
+    client: &Client,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let start = values::start_at(*to).map_err(Failure::usage)?;
+    let if_paused = if positions.dry_run { IfPaused::Refuse } else { IfPaused::Resume };
+    let mut moves = Vec::new();
+    for name in positions.partitions(client).await? {
+        let from = positions.find(group, &name, client).await?;
+        let to = older_clusters::offset_of(client, &name, from, start, if_paused).await?;
         moves.push(Move { name, from, to: Some(to) });
     }
-    positions.carry_out(&resolved, moves, client, output).await
+    positions.carry_out(group, moves, client, output).await
 }
 
 pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -153,63 +182,6 @@ impl PositionArguments {
                 found.iter().flat_map(|it| &it.offsets).find(|(of, _)| of == name).map(|(_, at)| *at)
             }
         })
-    }
-
-    /// The offset of the first message after the requested position. A dry run does not resume paused partitions.
-    async fn resolve(
-        &self,
-        client: &Client,
-        name: &PartitionName,
-        from: Option<Offset>,
-        to: Start,
-    ) -> Result<Offset, Failure> {
-        // The group may be past the newest message already, behind markers and aborted messages.
-        let end = async || {
-            let log = log_of(client, name).await?.offsets;
-            Ok::<_, Failure>(from.filter(|from| *from <= log.log_end).unwrap_or_default().max(log.high_watermark))
-        };
-        match to {
-            Start::Earliest => Ok(Offset::ZERO),
-            Start::Offset(offset) => match log_of(client, name).await?.offsets.log_end {
-                end if offset > end => Err(Failure::BeyondEnd { partition: name.clone(), offset, end }),
-                _ => Ok(offset),
-            },
-            Start::NewOnly => end().await,
-            Start::Latest => {
-                // The last offsets may have no message. Only the leader of a running partition can tell.
-                let Some(last) = log_of(client, name).await?.offsets.high_watermark.previous() else {
-                    return Ok(Offset::ZERO);
-                };
-                let newest = Subscribe::new(name.stream.clone()).partition(name.partition).start(to).read_uncommitted();
-                match client.subscribe(newest.stop(Stop::Offset(last))).await {
-                    Ok(mut messages) => {
-                        Ok(messages.next().await.transpose()?.map_or(last, |message| message.offset.min(last)))
-                    }
-                    Err(SubscribeError::NothingToRead { .. } | SubscribeError::Paused(_)) => Ok(last),
-                    Err(error) => Err(error.into()),
-                }
-            }
-            Start::Time(_) => {
-                let PartitionName { stream, partition } = name;
-                // The time may lie in or behind an open transaction.
-                let subscribe = Subscribe::new(stream.clone()).partition(*partition).read_uncommitted();
-                let mut subscribe = subscribe.start(to).stop(Stop::Latest);
-                if !self.dry_run {
-                    subscribe = subscribe.resume();
-                }
-                let first = match client.subscribe(subscribe).await {
-                    Ok(mut messages) => messages.next().await.transpose()?,
-                    // All messages are older than this time.
-                    Err(SubscribeError::NothingToRead { .. }) => None,
-                    Err(SubscribeError::Paused(partition)) => return Err(Failure::PausedTimes { partition }),
-                    Err(error) => return Err(error.into()),
-                };
-                match first {
-                    Some(first) => Ok(first.offset),
-                    None => end().await,
-                }
-            }
-        }
     }
 
     /// Changes all positions, after the checks have passed for every one of them.

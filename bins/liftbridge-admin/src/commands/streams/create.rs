@@ -1,11 +1,6 @@
 //! `streams create`, with every setting of the API.
 
-use std::time::Duration;
-
-use liftbridge_client::{
-    CheckChanges, Client, CreateStreamError, NewStream, ReplicationFactor, SettingOverrides, StreamCompression,
-    SyncPolicy,
-};
+use liftbridge_client::{CheckChanges, Client, Code, CreateStreamError, NewStream, ReplicationFactor};
 use serde::Serialize;
 
 use super::checks::warn_of_refusals;
@@ -13,10 +8,9 @@ use super::name::StreamNameArguments;
 use super::settings::SettingArguments;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::values;
 
-/// With three replicas, a stream works on and loses nothing when one server fails.
-const REPLICAS_DEFAULT: u32 = 3;
+/// The replicas of a new stream on a server that is too old to name its default.
+const REPLICAS_FALLBACK: u32 = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateArguments {
@@ -80,17 +74,18 @@ async fn create(client: &Client, stream: NewStream, checks: Option<CheckChanges>
     }
 }
 
-/// Returns the number of replicas. The metadata lists only the servers that are up, so two of them may be a cluster of
-/// three. One server has a majority only if it is the whole cluster.
+/// Returns the number of replicas.
 async fn create_with_default_replicas(
     client: &Client,
     name: &str,
     stream: NewStream,
     checks: Option<CheckChanges>,
 ) -> Result<u32, Failure> {
-    // A user may have the right to create a stream, and not the right to ask for it.
-    let is_alone = client.fetch_metadata(&[name]).await.is_ok_and(|metadata| metadata.brokers.len() == 1);
-    let mut count = if is_alone { 1 } else { REPLICAS_DEFAULT };
+    let mut count = match client.default_replicas(name).await {
+        // The refusals of an older server show how many replicas it can give.
+        Err(error) if error.code == Code::Unimplemented => REPLICAS_FALLBACK,
+        answer => answer.map_err(CreateStreamError::Call)?,
+    };
     loop {
         match create(client, stream.clone().replication_factor(ReplicationFactor::Count(count)), checks.clone()).await {
             Err(CreateStreamError::Call(error))

@@ -1,7 +1,6 @@
 //! `streams truncate`: permanently removes the oldest messages of partitions.
 
-use liftbridge_client::{Client, PartitionId, TrimPoint};
-use liftbridge_types::InvalidTime;
+use liftbridge_client::{Client, LogPosition, PartitionId, TrimPoint};
 use serde::Serialize;
 
 use super::name::StreamNameArguments;
@@ -17,9 +16,9 @@ pub(crate) struct TruncateArguments {
     #[command(flatten)]
     name: StreamNameArguments,
     /// What stays: messages from this offset on, or those stored since a time such as 2026-12-24T10:00:00+01:00,
-    /// 2026-12-24 (UTC), time:1798106400 or -7d.
-    #[arg(long, value_parser = trim_point, allow_hyphen_values = true, value_name = "OFFSET|TIME")]
-    before: TrimPoint,
+    /// 2026-12-24 (UTC), time:1798106400 or -7d. With latest only the newest message stays, and end empties the stream.
+    #[arg(long, value_parser = values::position, allow_hyphen_values = true, value_name = "POSITION")]
+    before: LogPosition,
     /// Only this partition. An offset is always one of a single partition.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
@@ -42,15 +41,21 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
     if partitions.is_empty() {
         return Err(Failure::Usage(format!("stream `{name}` has no such partition")));
     }
-    if partitions.len() > 1 && matches!(before, TrimPoint::Offset(_)) {
+    if partitions.len() > 1 && matches!(before, LogPosition::Offset(_)) {
         let count = partitions.len();
         return Err(Failure::Usage(format!("stream `{name}` has {count} partitions: name one with --partition")));
     }
     confirmation.confirm(&format!("remove {} from stream `{name}`", meant(before, partition)))?;
     let mut rows = Vec::new();
-    for partition in partitions {
-        let earliest = client.trim_partition(name, partition, before).await?;
-        rows.push(TruncatedRow { partition: partition.get(), earliest: earliest.get() });
+    if let Some(point) = trim_point(before) {
+        for partition in partitions {
+            let earliest = client.trim_partition(name, partition, point).await?;
+            rows.push(TruncatedRow { partition: partition.get(), earliest: earliest.get() });
+        }
+    } else {
+        for moved in client.trim_stream(name, partition, before).await? {
+            rows.push(TruncatedRow { partition: moved.partition.get(), earliest: moved.to.get() });
+        }
     }
     warn_of_archive(client).await;
     let cells = |row: &TruncatedRow| vec![row.partition.to_string(), row.earliest.to_string()];
@@ -66,42 +71,21 @@ async fn warn_of_archive(client: &Client) {
     }
 }
 
-fn meant(before: TrimPoint, partition: Option<PartitionId>) -> String {
+fn meant(before: LogPosition, partition: Option<PartitionId>) -> String {
     let messages = match before {
-        TrimPoint::Offset(offset) => format!("every message before offset {offset}"),
-        TrimPoint::Time(time) => format!("every message stored before {}", values::time_text(time)),
+        LogPosition::Offset(offset) => format!("every message before offset {offset}"),
+        LogPosition::Time(time) => format!("every message stored before {}", values::time_text(time)),
+        LogPosition::End => "every message".to_owned(),
+        _ => format!("every message before the {before} one"),
     };
     partition.map_or(messages.clone(), |partition| format!("{messages} of partition {partition}"))
 }
 
-fn trim_point(text: &str) -> Result<TrimPoint, String> {
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return values::offset(text).map(TrimPoint::Offset);
-    }
-    let time = text.strip_prefix("time:").unwrap_or(text);
-    values::timestamp(time).map(TrimPoint::Time).map_err(|error| match error {
-        InvalidTime::Unreadable => {
-            "it is an offset, or a time such as 2026-12-24T10:00:00+01:00, 2026-12-24 (UTC) or -7d".to_owned()
-        }
-        error => error.to_string(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use liftbridge_client::{Offset, Timestamp};
-
-    use super::*;
-
-    #[test]
-    fn a_number_is_an_offset_and_everything_else_a_time() {
-        let time = TrimPoint::Time(Timestamp::from_nanos(1_798_106_400_000_000_000));
-        assert_eq!(trim_point("1798106400"), Ok(TrimPoint::Offset(Offset::new(1_798_106_400))));
-        for text in ["time:1798106400", "time:1798106400000000000", "2026-12-24T11:00:00+01:00", "2026-12-24 10:00"] {
-            assert_eq!(trim_point(text), Ok(time), "{text:?}");
-        }
-        for text in ["", "time:", "time:7", "offset", "tomorrow"] {
-            assert!(trim_point(text).is_err(), "{text:?}");
-        }
+/// The positions that the leader of a partition finds by itself, in every release.
+fn trim_point(position: LogPosition) -> Option<TrimPoint> {
+    match position {
+        LogPosition::Offset(offset) => Some(TrimPoint::Offset(offset)),
+        LogPosition::Time(time) => Some(TrimPoint::Time(time)),
+        _ => None,
     }
 }

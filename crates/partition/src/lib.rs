@@ -61,6 +61,7 @@ pub use host::{PartitionHost, SharedFiles, SubscriptionPermit};
 pub use host_config::{HostConfig, SyncRules};
 pub use housekeeping::retention_limits;
 pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
+pub use liftbridge_errors::classes;
 pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
 pub use partition::Partition;

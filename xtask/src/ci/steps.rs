@@ -50,6 +50,7 @@ const SECURITY: &[&str] = &[
     "crates/access-wire/",
     "crates/audit/",
     "crates/gate/",
+    "crates/errors/",
     "crates/listener/",
     "crates/policy-file/",
     "crates/pool/",

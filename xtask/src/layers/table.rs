@@ -23,6 +23,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     // Each commit compiles its users again, so only the crates at the top may use it.
     Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
+    Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
     Layer { name: "liftbridge-tls", may_use: MayUse::Only(&[]), never: &["tokio", "tonic", "axum", "hyper"] },
     Layer {
@@ -108,7 +109,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-schemas",
-        may_use: MayUse::Only(&["liftbridge-types"]),
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-errors"]),
         never: &["tokio", "http", "axum", "hyper", "reqwest", "tonic", "raft", "rand"],
     },
     Layer {
@@ -130,6 +131,7 @@ pub(super) const LAYERS: &[Layer] = &[
         name: "liftbridge-partition",
         may_use: MayUse::Only(&[
             "liftbridge-types",
+            "liftbridge-errors",
             "liftbridge-auth",
             "liftbridge-pool",
             "liftbridge-trace",

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use crate::errors::MetadataUnavailable;
+use crate::metadata::MetadataUnavailable;
 
 /// What is wrong, as far as it decides what a client does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::names::KAFKA_GROUPS;
 use crate::stream_settings::SettingOverrides;
+use crate::sync_policy::SyncPolicy;
 
 /// A stream of the servers, as it is created. Changing a row changes no stream that exists.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,9 @@ pub struct InternalStream {
     /// Only the two streams of the Go server were never free. They also keep its weaker guards: a client can pause
     /// them, and can publish to them while no rules are enforced.
     pub was_free: bool,
+    /// `None` = the server's policy. Some streams must sync before they commit: if a power cut took a record back, a
+    /// transaction would be torn, a job repeated, or a schema's id given twice.
+    pub sync: Option<SyncPolicy>,
 }
 
 /// Which records a stream keeps.
@@ -53,7 +57,14 @@ macro_rules! rows {
 
 rows! {
     /// What happens to streams, groups and brokers.
-    ACTIVITY = InternalStream { name: "__activity", partitions: 1, replicas: 3, keeps: Keeps::Events, was_free: false };
+    ACTIVITY = InternalStream {
+        name: "__activity",
+        partitions: 1,
+        replicas: 3,
+        keeps: Keeps::Events,
+        was_free: false,
+        sync: None,
+    };
     /// Its size has a limit, because clients without a login can cause records and must not fill the disks.
     AUDIT = InternalStream {
         name: "__audit",
@@ -61,19 +72,53 @@ rows! {
         replicas: 3,
         keeps: Keeps::EventsWithin { age: Duration::from_hours(30 * 24), bytes: 4 << 30 },
         was_free: true,
+        sync: None,
     };
     /// The server's settings replace both numbers.
-    CURSORS = InternalStream { name: "__cursors", partitions: 1, replicas: 3, keeps: Keeps::Table, was_free: false };
+    CURSORS = InternalStream {
+        name: "__cursors",
+        partitions: 1,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: false,
+        sync: None,
+    };
     /// The members and offsets of Kafka's groups.
-    GROUPS_OF_KAFKA =
-        InternalStream { name: KAFKA_GROUPS, partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    GROUPS_OF_KAFKA = InternalStream {
+        name: KAFKA_GROUPS,
+        partitions: 8,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: None,
+    };
     /// The transactional names, each with its newest transaction. The ids of producers depend on the 8.
-    TRANSACTIONS =
-        InternalStream { name: "__transactions", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    TRANSACTIONS = InternalStream {
+        name: "__transactions",
+        partitions: 8,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: Some(SyncPolicy::Commit),
+    };
     /// Which messages each queue has done, and which are open.
-    QUEUES = InternalStream { name: "__queues", partitions: 8, replicas: 3, keeps: Keeps::Table, was_free: true };
+    QUEUES = InternalStream {
+        name: "__queues",
+        partitions: 8,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: Some(SyncPolicy::Commit),
+    };
     /// The registry of schemas.
-    SCHEMAS = InternalStream { name: "__schemas", partitions: 1, replicas: 3, keeps: Keeps::Table, was_free: true };
+    SCHEMAS = InternalStream {
+        name: "__schemas",
+        partitions: 1,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: Some(SyncPolicy::Commit),
+    };
 }
 
 /// The row with this name.

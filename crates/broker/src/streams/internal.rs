@@ -1,8 +1,8 @@
 //! Creates the streams of the servers, and tells them from streams of users that have the same names.
 
 use liftbridge_metadata_raft::{CreateStream, ReplicaCount};
-use liftbridge_types::internal_streams::{InternalStream, QUEUES, SCHEMAS, TRANSACTIONS, is_reserved};
-use liftbridge_types::{SettingOverrides, StreamName, Subject, SyncPolicy, Timestamp};
+use liftbridge_types::internal_streams::{InternalStream, SCHEMAS, is_reserved};
+use liftbridge_types::{SettingOverrides, StreamName, Subject, Timestamp};
 
 use crate::cluster::ClusterMember;
 
@@ -20,11 +20,7 @@ pub(crate) fn definition_of(stream: InternalStream, at: Timestamp) -> CreateStre
 }
 
 fn settings_of(stream: InternalStream) -> SettingOverrides {
-    let mut settings = stream.keeps.settings();
-    // If a power cut took a record back, a transaction would be torn, a job repeated, or a schema's id given twice.
-    if [TRANSACTIONS.name, QUEUES.name, SCHEMAS.name].contains(&stream.name) {
-        settings.sync = Some(SyncPolicy::Commit);
-    }
+    let mut settings = SettingOverrides { sync: stream.sync, ..stream.keeps.settings() };
     // The registry has no coordinator. Each server appends a change at the offset at which it has decided on it.
     if stream.name == SCHEMAS.name {
         settings.optimistic_concurrency_control = Some(true);

@@ -1,6 +1,6 @@
 //! The rules of access: who a client is, what it may do, and how much of it.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `rules` | actions, resources and rules, and the form in which a decision is a few lookups |
 //! | `login` | passwords, SCRAM, tokens, and the delay after failed logins |

@@ -7,6 +7,25 @@
 //! | `checkpoints` | a round on all servers and then a catalogue; the controller's schedule |
 //! | `inflows`, `imports` | streams that the servers fill themselves: copies, mounts and imports |
 //! | `restore`, `calls`, `status` | what operators ask for |
+//!
+//! The metadata holds one pointer for each partition, and the store holds the lists of blocks. So raft is the only
+//! fence, and a store needs no conditional write. `docs/archive-format.md` has the formats and the rules of sweeps.
+//!
+//! - **Upload.** The controller requests a round through the metadata (`broker/archive/checkpoints`). Each server runs
+//!   `tiered-storage/round` for the partitions that it leads, by offsets, and commits the pointers. Then the controller
+//!   writes a catalogue.
+//! - **Local deletion** follows only the agreed pointer (`partition/housekeeping/local_retention`), never a setting or
+//!   an answer of the store.
+//! - **Two starts.** A log's own start is its local start. `partition/read/both_tiers` knows the start of the whole
+//!   log, and every look-up goes through it. Cold reads are asynchronous, and take no thread from local reads.
+//! - **Readers that come back.** Kafka and HTTP read with one request after another, and never wait for the store. The
+//!   cache holds a block for such a reader from before its download until the reader has passed it
+//!   (`tiered-storage/holds`).
+//! - **Restore.** Pointers may refer to the objects of another cluster. A stream that is being restored, mounted or
+//!   imported has an *inflow* (`broker/archive/inflows`), and refuses publishers.
+//!
+//! `tiered-storage/simulation` runs rounds, backups and sweeps against a store that fails, while leaders change and
+//! stall.
 
 mod calls;
 mod checkpoints;

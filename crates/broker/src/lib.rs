@@ -31,6 +31,14 @@
 //! | `inbox` | answers the other servers |
 //! | `start` | from a data directory to a running server, and back to a stopped one |
 //! | `simulation` | what the simulator looks at and breaks |
+//!
+//! # Invariants
+//!
+//! - The `ClusterMember` knows no partition. The `LocalReplicas` know no consumer group and no client. The `Node` holds
+//!   both.
+//! - No partition is open before the cluster has registered this incarnation of the broker.
+//! - The server that has the client checks each stamp (`publish/stamp_check`). The agreed table decides about a
+//!   producer with a name, and the id itself about all others.
 
 mod access;
 mod access_follower;

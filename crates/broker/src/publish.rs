@@ -3,6 +3,12 @@
 //! A request begins in `publish_one`, a pipelined one in `publisher`, a client's batch in `batch_publisher`. Single
 //! messages travel in a `burst`; `bursts` has one for each partition of a subject. All of them pass the `admission` of
 //! their partition, or go to its leader by `forwarding`. The partition stores them in its `write/perform.rs`.
+//!
+//! A batch that a client has encoded, in our format or in Kafka's, is checked once and appended unchanged, except for
+//! the leader's 44 bytes. It is not forwarded, and once a batch of a call is not stored, the partition refuses the
+//! later ones. A copy from the bridge or from a restore names its `Writer` and its offset. The Rust client sends a
+//! `Producer`'s messages as batches, too. At the first trouble it leaves them to a `PublishAsync` stream, so failover
+//! and the errors of single messages exist only once. `docs/batches.md` is the manual.
 
 mod admission;
 mod batch_publisher;

@@ -1,4 +1,9 @@
 //! What a server reports about itself: its release, its disk, its traffic, and the groups whose positions it keeps.
+//!
+//! Nothing is measured for a viewer that is not there. Lag is measured when a scrape or the console asks, by the server
+//! that keeps the position (`broker/admin/group_lag`). What only one server knows travels as its report
+//! (`broker/reports`): the HTTP API and `cluster upgrade` ask all servers for it. A question names its topic, such as
+//! one stream, so a report has no more than its page shows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

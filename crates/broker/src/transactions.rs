@@ -1,5 +1,15 @@
 //! Transactions on this server: the way of each request to its coordinator, the coordinator's two phases, and what the
 //! leaders of partitions do for it. `publish/joining` has the first write to a partition.
+//!
+//! 1. `broker/publish/joining` has the coordinator commit the partition before its first batch.
+//!    `partition/transactions/joins` admits batches and markers in the partition's turn, so that a late one cannot
+//!    touch another transaction.
+//! 2. `broker/transactions` collects the votes, and `crates/transactions` decides. The coordinator releases the markers
+//!    when the decision is committed.
+//! 3. `commitlog/transactions` follows the batches and markers on each replica. Positions of groups wait in their own
+//!    records (`groups/pending`).
+//!
+//! `docs/transactions.md` has the protocol.
 
 mod coordinating;
 mod markers;

@@ -42,6 +42,30 @@
 //! encryption of one log. It does no replication and no networking, and it reads no clock. It starts no threads and
 //! needs no async runtime. `docs/log-format.md` describes the file formats. The table in [`recovery`] lists every
 //! kind of damage and what opening a log does about it.
+//!
+//! # Invariants
+//!
+//! - Offsets are given densely and never twice, whatever was cut, damaged or deleted; times of records strictly
+//!   increase within a segment.
+//! - An index, the table of epochs and the checkpoint are derived; missing or wrong they are rebuilt, and nothing
+//!   refuses to open because of them.
+//! - Bytes that were durable are never cut; damage among them is reported with its offsets and served around.
+//! - Only the newest log file can have zeros after its last batch. They make small syncs faster.
+//! - A reset never takes the end of the log below its high watermark, wherever it fails.
+//! - After a failed sync nothing is appended until the log is opened again.
+//! - A reader never waits for the appender's I/O.
+//! - Every offset stays spanned by a batch of its epoch, whatever compaction removes, and the newest committed record
+//!   of a key is never removed before it expires.
+//! - An encrypted batch exists only in a log's files; what leaves the crate is as it was published, compressed or not.
+//! - Recovery needs no key.
+//! - A log knows its open and aborted transactions before any reader, compaction or upload sees it. A batch whose
+//!   marker may be damaged is never committed.
+//! - Offline tools judge nothing by themselves, they rehearse an opening; and they change nothing, but for the one that
+//!   says so, which opens the log.
+//! - What a scrub suspects counts as damage only when a reader cannot read it either.
+//! - A file that has entries in the journal is never cut or replaced. After a crash the entries are written back before
+//!   any log is opened, so recovery knows nothing of the journal.
+//! - The directory of a log has one appender; a second opening is refused, in the same process and in another one.
 
 mod bad_sectors;
 mod batch;

@@ -1,6 +1,6 @@
 //! The listener for Kafka's clients. Topics are streams, and what one listener writes, every other one reads.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `listener`, `connection` | sockets, TLS, frames, the order of responses |
 //! | `session` | one client: its login and its quotas |
@@ -13,6 +13,20 @@
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
 //! `docs/kafka.md` is the manual.
+//!
+//! # One Kafka request
+//!
+//! `kafka/connection` reads a frame, `session` knows its client, and `calls` has the code for each request. A
+//! producer's section is stored behind our header. `commitlog/batch/kafka_body` gives it 17 new bytes for a fetch, and
+//! converts our own records. The socket gets the sections without a copy. The bridge needs no call of its own: the
+//! listener takes a batch with the leader epoch `COPY_EPOCH` for a copy.
+//!
+//! # Invariants
+//!
+//! - Responses leave in the order of their requests, and the batches of one connection are appended in that order.
+//! - A batch is a repetition only if its first and last sequence are those of one stored batch.
+//! - A consumer gets a producer's records byte for byte, unless compaction has removed some of them.
+//! - Only a leader that is certain of its log answers "out of range".
 
 mod calls;
 mod config;

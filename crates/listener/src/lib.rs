@@ -1,13 +1,15 @@
 //! What the listeners that speak HTTP share: gRPC, the HTTP API, and the wire between servers. It accepts connections,
 //! encrypts them, bounds what they hold, and ends them in steps. It knows no request.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `listener`, `local_socket`, `tls` | from an address to an accepted connection |
 //! | `connection`, `read_throttle`, `ping_watch` | when a connection is read, and when it counts as dead |
 //! | `http2`, `counted_answer` | what the calls of a connection may hold |
 //! | `deadline`, `trace_headers` | the headers that mean the same at every listener |
 //! | `lifetime` | the steps of a stop |
+//!
+//! `read_throttle` reads a connection in steps, so the HTTP/2 library holds little that no claim counts.
 
 mod connection;
 mod counted_answer;

@@ -3,6 +3,33 @@
 //! [`ClusterState`] is a pure state machine that holds the brokers, streams and partitions. [`Metadata`] keeps it in
 //! a log and in snapshots, so that every server reaches the same state. This crate does not know message data, client
 //! protocols or tokio. It only decides: it reports what changed as [`ClusterEvent`]s, and the broker acts on them.
+//!
+//! Commands (streams, brokers, who leads and who is in sync) are proposed to the controller, the leader of a raft
+//! group; a server alone is a group of one, which needs no clock and no message. Entries are kept in a commit log of
+//! their own, synced before anything is applied; snapshots are separate files, taken only up to what the broker has
+//! carried out, so that a crash between "deleted" and "files removed" is finished by the next start. `apply/` holds
+//! what each command means, one file per noun; `failover` and `placement` are the decisions about one partition that
+//! all of them share.
+//!
+//! New formats wait for the cluster's feature level. It rises to the lowest level that the brokers registered with, so
+//! one server can hold it. A server uses the journal only when all its snapshots have the journal's level
+//! (`raft_node/feature_level`): then older releases refuse its data directory.
+//!
+//! `raft_node` is raft without thread, clock or chance: time comes in as an argument, messages leave through a port,
+//! election timeouts follow from a seed. So several of them run in one test (`raft_node/simulation`). `controller` and
+//! `sessions` are what the controller does by itself: it hears brokers, fences the silent ones, gives leaderships back,
+//! lets servers vote that have caught up. New servers are let in as learners (`admission`); a server that lags too far
+//! behind the log gets the whole state.
+//!
+//! # Invariants
+//!
+//! - `ClusterState::apply` is pure and total: a command that cannot be applied is a rejection, on every server the
+//!   same.
+//! - Data is deleted only because a logged command says so; damaged metadata is an error at start, never "no such
+//!   stream".
+//! - A leader is in sync and heard of; the last in-sync replica stays in sync when it is gone, and one that lost its
+//!   log is elected only by force.
+//! - A broker that was promised its leaderships for a while is not fenced before that while is over.
 
 mod admission;
 mod agreed_state;

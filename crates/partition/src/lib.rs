@@ -3,7 +3,7 @@
 //! It knows which messages are stored, acknowledged and delivered. The broker decides which streams exist and which
 //! clients may publish, and it sends the answers.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `turn` | events for a partition queue in its mailbox; a worker carries out all of them in one turn |
 //! | `write` | from a publisher to the log, and the answer back |
@@ -18,6 +18,42 @@
 //! The broker and the readers call a [`Partition`]. A `Turn` has the partition's state to itself and does the work.
 //! `LogOpening` recovers the log, `Leading` and `Following` are the roles of an open log, and `LogMaintenance` is the
 //! regular work on it. Logs and roles know a `PartitionContext`, but not the partition that they belong to.
+//!
+//! Half as many workers as cores are usually at work. Another joins when one syncs, or when a turn has waited for a
+//! millisecond (`turn/workers`).
+//!
+//! Spans of publishes are made in the partition (`partition/write/spans`), so every listener gets them. Their context
+//! is a header of the message. The leader sends the context of its `append` span beside the batch, never in it.
+//!
+//! # Invariants
+//!
+//! - One `Turn` at a time owns a partition's core. `LogOpening` opens the log, `Leading` and `Following` replicate it,
+//!   and `LogMaintenance` looks after it.
+//! - Logs and roles know a `PartitionContext`, but not the partition that they belong to.
+//! - Effects are carried out in one order, that of `write/perform.rs`: persist before you promise.
+//! - A log has at most one sync outside of its turns. A command finds the log as if that sync had ended.
+//! - Partitions take time and threads from their host. The simulator is another host for the same partitions.
+//! - A follower moves its start past archived records only when it has their pointer. Readers would take the gap for
+//!   retention.
+//! - An expired tombstone is delivered while its reader can get an older value from any tier.
+//! - An idle partition has no task, no timer and no open file.
+//! - A replicated log that could not sync confirmed records is not opened again before a registration has reported it.
+//! - A leader whose log lacks committed records serves nothing until the other replicas have said what they have, or an
+//!   unclean election decides.
+//! - A failing disk takes one partition offline, not the server. A full disk refuses publishes and nothing else.
+//! - Compaction and scrubbing read and write segments beside a partition's turns, never in one. Scrubbing opens no
+//!   partition.
+//!
+//! # One repeated message
+//!
+//! 1. `partition/write/claims` notes the stamp and the ids of a proposal. `write/perform/judging` asks
+//!    `replication/producers` for a verdict, after it has appended what came before.
+//! 2. A new message is appended. A duplicate becomes `Event::Repeated`, and waits for the commit of its first copy.
+//! 3. Each replica adds every appended batch to its state. `partition/state/log_producers` keeps that state in step
+//!    with the log and its file `producers`, and `producers/memory` bounds all states of a server.
+//!
+//! A producer's id is random, so it needs no write. Names and their epochs are in the metadata, so opening a name
+//! reaches all partitions. `docs/exactly-once.md` is the manual.
 
 mod archive_reads;
 mod clock;

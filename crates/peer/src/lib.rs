@@ -2,6 +2,18 @@
 //!
 //! This crate has the listener for other servers, the links to them, and the authentication of both ends.
 //! `convert` translates incoming messages, and the broker handles them.
+//!
+//! `peer` implements the broker's port `Peers`. A server makes one connection to each other one, and makes it again
+//! when it breaks. After a greeting it carries one call for everything that needs no answer (`outbox` has four
+//! priorities: raft, followers' answers, batches, and the NATS endpoints), one for forwarded messages, and the typed
+//! calls. `pairs` tells the broker when messages may have been lost, and the parts that relied on them begin again.
+//! `docs/clustering.md` is how to run it.
+//!
+//! # Invariants
+//!
+//! - What servers say to each other stops in `peer/convert.rs`, and nothing but a greeting is answered on a connection
+//!   before its other end is believed.
+//! - Raft's messages never wait behind batches.
 
 mod backoff;
 mod convert;

@@ -3,7 +3,7 @@
 //! The crate `casbin` evaluates the rules. It reads files differently from Go's Casbin, and it panics on some of them.
 //! So this crate reads and checks both files itself, and gives `casbin` only what it evaluates as Go does.
 //!
-//! | room | job |
+//! | module | job |
 //! |---|---|
 //! | `source` | reads a file, and makes the errors that name its lines |
 //! | `syntax` | comments, continued lines and fields |

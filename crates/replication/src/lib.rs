@@ -62,6 +62,17 @@
 //! - It carries effects out in order, so that records are stored before they are acknowledged.
 //! - When a role begins, everything that the driver reports about the log is already on stable storage.
 //! - A follower's driver verifies the checksums of a batch and its place in the log before it writes the batch.
+//!
+//! # Invariants
+//!
+//! - The high watermark never goes back and never passes the smallest durable end of the in-sync replicas, agreed or
+//!   asked for.
+//! - Every proposal is answered exactly once, and none under `ALL` before it is committed.
+//! - A follower appends only right behind the record that stands there in its leader's log, and cuts nothing below its
+//!   high watermark.
+//! - A broker leads only in a leadership that was decided on in its present life.
+//! - Producers and message ids follow from the log alone. A message counts once it is appended, and no longer once it
+//!   is cut. A duplicate is answered only when its first copy is committed.
 
 mod assignment;
 mod divergence;

@@ -4,7 +4,8 @@ mod group_changes;
 mod groups;
 mod settings;
 mod stream_changes;
-mod streams;
+mod stream_description;
+mod stream_list;
 mod survey;
 
 use axum::body::Body;
@@ -14,8 +15,8 @@ use axum::response::{IntoResponse, Response};
 use liftbridge_auth::{Action, Kind};
 use liftbridge_gate::Need;
 use percent_encoding::percent_decode_str;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 pub(crate) use self::group_changes::{MoveRequest, Moved};
 pub(crate) use self::survey::{Survey, summed};
@@ -40,6 +41,7 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 /// for publishing and reading must not let strangers delete its streams.
 pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Result<Response, Refusal> {
     let is_change = head.method != Method::GET;
+    // A browser would send its user's login along with the request of any page.
     if is_change && head.headers.contains_key(header::ORIGIN) {
         return Err(Refusal::new(Code::Forbidden, "a web page cannot change streams or groups: use the console"));
     }
@@ -62,38 +64,44 @@ pub(crate) async fn answer(
     let parts = Vec::from_iter(path.split('/'));
     let name = percent_decode_str(parts.get(1).unwrap_or(&"")).decode_utf8_lossy();
     let query = |known| Parameters::parse(head.uri.query(), known);
-    let none = || query(&[]).map(drop);
-    let shown = |value: Value| json_line(StatusCode::OK, &value);
+    let check_no_query = || query(&[]).map(drop);
     let done = |()| StatusCode::NO_CONTENT.into_response();
     Ok(match (head.method.as_str(), &parts[..]) {
-        ("GET", ["streams"]) => shown(streams::list(caller, query(STREAMS)?).await?),
-        ("GET", ["streams", _]) => shown(streams::describe(caller, &name, query(STREAM)?).await?),
-        ("GET", ["groups"]) => shown(groups::list(caller, query(GROUPS)?).await?),
-        ("GET", ["groups", _]) => shown(groups::describe(caller, &name, query(GROUP)?).await?),
+        ("GET", ["streams"]) => json_answer(StatusCode::OK, stream_list::list(caller, query(STREAMS)?).await?),
+        ("GET", ["streams", _]) => {
+            json_answer(StatusCode::OK, stream_description::describe(caller, &name, query(STREAM)?).await?)
+        }
+        ("GET", ["groups"]) => json_answer(StatusCode::OK, groups::list(caller, query(GROUPS)?).await?),
+        ("GET", ["groups", _]) => json_answer(StatusCode::OK, groups::describe(caller, &name, query(GROUP)?).await?),
         ("POST", ["streams"]) => {
-            none()?;
-            json_line(StatusCode::CREATED, &stream_changes::create(caller, read(api, head, body).await?).await?)
+            check_no_query()?;
+            json_answer(StatusCode::CREATED, stream_changes::create(caller, read(api, head, body).await?).await?)
         }
         ("PATCH", ["streams", _]) => {
-            none()?;
+            check_no_query()?;
             done(stream_changes::alter(caller, &name, read(api, head, body).await?).await?)
         }
         ("DELETE", ["streams", _]) => {
-            none()?;
+            check_no_query()?;
             done(stream_changes::delete(caller, &name).await?)
         }
         ("POST", ["streams", _, "empty"]) => {
-            none()?;
-            shown(stream_changes::empty(caller, &name).await?)
+            check_no_query()?;
+            json_answer(StatusCode::OK, stream_changes::empty(caller, &name).await?)
         }
         ("DELETE", ["groups", _]) => done(group_changes::delete(caller, &name, query(MOVE)?).await?),
         ("POST", ["groups", _, "move"]) => {
             let parameters = query(MOVE)?;
             let request = read(api, head, body).await?;
-            shown(serde_json::json!(group_changes::move_group(caller, &name, parameters, request).await?))
+            json_answer(StatusCode::OK, group_changes::move_group(caller, &name, parameters, request).await?)
         }
         _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
     })
+}
+
+/// The keys are sorted, so that the text of an answer does not depend on the order of a struct's fields.
+fn json_answer(status: StatusCode, answer: impl Serialize) -> Response {
+    json_line(status, &serde_json::json!(answer))
 }
 
 /// The body is JSON whatever its `Content-Type`, so `curl -d` works.
@@ -123,7 +131,7 @@ impl Page {
         Ok(Self { skip: skip.try_into().unwrap_or(usize::MAX), limit: limit.try_into().unwrap_or(usize::MAX) })
     }
 
-    fn rows<T>(self, all: impl IntoIterator<Item = T>, row: impl FnMut(T) -> Value) -> Vec<Value> {
+    fn rows<T, R>(self, all: impl IntoIterator<Item = T>, row: impl FnMut(T) -> R) -> Vec<R> {
         all.into_iter().skip(self.skip).take(self.limit).map(row).collect()
     }
 }

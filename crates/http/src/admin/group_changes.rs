@@ -124,10 +124,10 @@ pub(super) async fn delete(caller: &Caller, id: &str, mut parameters: Parameters
     }
     check_is_known(&group)?;
     // The gate's refusal would name the stream.
-    if !group.places.iter().all(|it| caller.gate.sees(Resource::stream(&it.stream))) {
+    if !group.partitions.iter().all(|it| caller.gate.sees(Resource::stream(&it.stream))) {
         return Err(Refusal::new(Code::Forbidden, "the group has a position in a stream that you may not read"));
     }
-    Ok(caller.gate.delete_positions(&caller.broker, &group.name, group.places).await?)
+    Ok(caller.gate.delete_positions(&caller.broker, &group.name, group.partitions).await?)
 }
 
 /// Without the report of every server, a move could create a second group of the name, and a deletion could leave

@@ -10,8 +10,8 @@ use liftbridge_broker::{
 };
 use liftbridge_gate::Need;
 use liftbridge_types::{LogPosition, StreamName, Subject};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::settings::parse_changes;
 use crate::context::Caller;
@@ -40,6 +40,19 @@ pub(super) struct Alteration {
     readonly: Option<bool>,
 }
 
+#[derive(Serialize)]
+pub(super) struct CreatedStream {
+    name: String,
+    partition_count: u32,
+    replicas: u32,
+}
+
+#[derive(Serialize)]
+pub(super) struct EmptiedStream {
+    /// The number of messages.
+    removed: u64,
+}
+
 /// The texts of these errors are those of the Go server, which name no stream.
 fn refused(name: &str, error: &(impl Classified + ToString)) -> Refusal {
     match error.class().kind {
@@ -49,7 +62,7 @@ fn refused(name: &str, error: &(impl Classified + ToString)) -> Refusal {
     }
 }
 
-pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> Result<Value, Refusal> {
+pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> Result<CreatedStream, Refusal> {
     let wrong =
         |field, error: &dyn ToString| Refusal::new(Code::BadBody, format!("`{field}`: {:.300}", error.to_string()));
     let name = StreamName::new(&new.name).map_err(|error| wrong("name", &error))?;
@@ -66,7 +79,7 @@ pub(super) async fn create(Caller { broker, gate }: &Caller, new: NewStream) -> 
     let replication_factor = ReplicationFactor::Count(replicas);
     let create = CreateStream { name, subject, group: None, partitions, replication_factor, overrides };
     gate.change(create, |it| broker.streams().create_stream(it)).await?.map_err(|error| refused(&new.name, &error))?;
-    Ok(json!({ "name": new.name, "partition_count": partitions, "replicas": replicas }))
+    Ok(CreatedStream { name: new.name, partition_count: partitions, replicas })
 }
 
 /// The parts are changed one after the other. A part that is as wanted is left out, so a client can repeat the request.
@@ -75,16 +88,24 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     let streams = broker.streams();
     let changes = parse_changes(wanted.settings)?;
     let is_altered = !changes.is_empty();
-    let rights = [
-        (wanted.replicas.is_some(), Action::MoveReplicas),
-        (is_altered || wanted.partitions.is_some(), Action::AlterStream),
-        (wanted.readonly.is_some(), Action::SetStreamReadonly),
-    ];
-    if !rights.iter().any(|(is_needed, _)| *is_needed) {
+    let mut actions = Vec::new();
+    if wanted.replicas.is_some() {
+        actions.push(Action::MoveReplicas);
+    }
+    if is_altered || wanted.partitions.is_some() {
+        actions.push(Action::AlterStream);
+    }
+    if wanted.readonly.is_some() {
+        actions.push(Action::SetStreamReadonly);
+    }
+    if actions.is_empty() {
         return Err(Refusal::new(Code::BadBody, "name a change: `settings`, `partitions`, `replicas` or `readonly`"));
     }
-    let mut needed = rights.into_iter().filter(|(is_needed, _)| *is_needed);
-    needed.try_for_each(|(_, action)| gate.confirm(&Need::on(action, name)))?;
+    // All rights come first, so that a missing one leaves no stream half changed.
+    for action in actions {
+        gate.confirm(&Need::on(action, name))?;
+    }
+
     let stream = broker.kafka().awaited_stream(name).await.ok_or_else(|| Refusal::no_stream(name))?;
     if let Some(count) = wanted.replicas.map(NonZeroU32::get).filter(|count| *count != stream.replica_count) {
         let change =
@@ -108,10 +129,10 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     Ok(())
 }
 
-pub(super) async fn empty(Caller { broker, gate }: &Caller, name: &str) -> Result<Value, Refusal> {
+pub(super) async fn empty(Caller { broker, gate }: &Caller, name: &str) -> Result<EmptiedStream, Refusal> {
     let trim = TrimStream { name: name.to_owned(), partition: None, before: LogPosition::End };
     let moves = gate.change(trim, |it| broker.admin().trim_stream(it)).await?.map_err(|it| refused(name, &it))?;
-    Ok(json!({ "removed": moves.iter().map(|moved| moved.skipped).fold(0, u64::saturating_add) }))
+    Ok(EmptiedStream { removed: moves.iter().map(|moved| moved.skipped).fold(0, u64::saturating_add) })
 }
 
 pub(super) async fn delete(Caller { broker, gate }: &Caller, name: &str) -> Result<(), Refusal> {

@@ -8,11 +8,19 @@ use liftbridge_broker::{Broker, GroupLag, ReportTopic, ServerReport};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_types::BrokerId;
 
+/// No server knows all figures: a leader has those of its partitions, and a coordinator those of its groups.
 pub(crate) struct Survey {
     pub(crate) reports: Vec<(BrokerId, Box<ServerReport>)>,
     pub(super) has_all_servers: bool,
     /// A sentence for each server whose figures are missing.
     pub(crate) missing: Vec<String>,
+}
+
+/// Names a group. Kafka's clients and Liftbridge's can each have one with the same id.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GroupKey<'a> {
+    pub(super) id: &'a str,
+    pub(super) protocol: &'static str,
 }
 
 /// The lag of a group in several partitions.
@@ -24,23 +32,31 @@ pub(super) struct TotalLag {
 
 impl Survey {
     pub(crate) async fn take(broker: &Broker, question: &Authorized<()>, topic: ReportTopic) -> Self {
-        let (mut reports, mut missing) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut missing = Vec::new();
         for (id, reported) in broker.admin().survey(question, topic).await {
-            match reported {
-                // A release without `raft` knows no topics. It reports only sizes and lags.
-                Ok(report) if report.as_ref().is_none_or(|report| report.raft.is_none()) => {
-                    missing.push(format!("Server {id} has an older release. Some of its figures are missing."));
-                    reports.extend(report.map(|report| (id, report)));
-                }
-                Ok(report) => reports.extend(report.map(|report| (id, report))),
-                Err(_) => missing.push(format!("Server {id} does not answer. Its figures are missing.")),
+            let Ok(report) = reported else {
+                missing.push(format!("Server {id} does not answer. Its figures are missing."));
+                continue;
+            };
+            // A release without `raft` knows no topics. It reports only sizes and lags.
+            if report.as_ref().is_none_or(|report| report.raft.is_none()) {
+                missing.push(format!("Server {id} has an older release. Some of its figures are missing."));
             }
+            reports.extend(report.map(|report| (id, report)));
         }
         let has_all_servers = missing.is_empty();
         if reports.iter().any(|(_, report)| report.lacks_lags) {
             missing.push("Some lags are missing or old: a partition has no leader, or there are too many.".to_owned());
         }
         Self { reports, has_all_servers, missing }
+    }
+
+    /// Notes that the figures of so many partitions are missing.
+    pub(super) fn note_uncounted(&mut self, partitions: usize) {
+        if partitions > 0 {
+            self.missing.push(format!("Partitions that are not counted, for lack of a leader: {partitions}."));
+        }
     }
 
     pub(crate) fn each(&self) -> impl Iterator<Item = &ServerReport> {
@@ -62,12 +78,11 @@ impl TotalLag {
         self.behind_for = self.behind_for.max(lag.behind_for);
     }
 
-    /// By the id and the protocol of each group.
-    pub(super) fn by_group<'a>(
-        lags: impl IntoIterator<Item = &'a GroupLag>,
-    ) -> BTreeMap<(&'a str, &'static str), Self> {
+    pub(super) fn by_group<'a>(lags: impl IntoIterator<Item = &'a GroupLag>) -> BTreeMap<GroupKey<'a>, Self> {
         let mut totals = BTreeMap::<_, Self>::new();
-        lags.into_iter().for_each(|lag| totals.entry((lag.group.as_str(), lag.protocol())).or_default().add(lag));
+        for lag in lags {
+            totals.entry(GroupKey { id: &lag.group, protocol: lag.protocol() }).or_default().add(lag);
+        }
         totals
     }
 }

@@ -1,0 +1,153 @@
+//! `GET /v1/streams`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+
+use liftbridge_auth::{Action, Authorized, Resource};
+use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription};
+use liftbridge_gate::Need;
+use liftbridge_types::{DescribedSetting, StreamSetting};
+use serde::Serialize;
+
+use super::stream_description::unusual_state;
+use super::survey::{Survey, TotalLag};
+use super::{Page, is_found};
+use crate::context::Caller;
+use crate::parameters::Parameters;
+use crate::refusal::Refusal;
+
+#[derive(Serialize)]
+pub(super) struct StreamList {
+    /// How many streams there are on all pages.
+    count: usize,
+    streams: Vec<ListedStream>,
+    missing: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct ListedStream {
+    name: String,
+    partition_count: usize,
+    #[serde(flatten)]
+    figures: Figures,
+    retention: Vec<String>,
+    states: BTreeSet<&'static str>,
+}
+
+/// What the servers report of one stream.
+#[derive(Clone, Copy, Default, Serialize)]
+struct Figures {
+    messages: u64,
+    bytes: u64,
+    /// Messages per second.
+    rate: f64,
+    group_count: usize,
+    /// The worst lag of a group. `None` if the stream has no group.
+    lag: Option<u64>,
+}
+
+/// The order of the list. Figures come with the greatest first.
+#[derive(Clone, Copy)]
+enum Order {
+    Name,
+    Messages,
+    Size,
+    Rate,
+    Lag,
+}
+
+impl Order {
+    const ALLOWED: &str = "one of `name`, `messages`, `size`, `rate`, `lag`";
+
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "name" => Some(Self::Name),
+            "messages" => Some(Self::Messages),
+            "size" => Some(Self::Size),
+            "rate" => Some(Self::Rate),
+            "lag" => Some(Self::Lag),
+            _ => None,
+        }
+    }
+}
+
+pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<StreamList, Refusal> {
+    let Caller { broker, gate } = caller;
+    let page = Page::of(&mut parameters)?;
+    let find = parameters.text("find").unwrap_or_default();
+    let order = parameters.value("sort", Order::ALLOWED, Order::parse)?.unwrap_or(Order::Name);
+    let wants_internal = parameters.is("internal", "true", "false")?;
+    let question = gate.ask(Need::on_cluster(Action::FetchMetadata))?;
+    let mut survey = Survey::take(broker, &question, ReportTopic::Streams).await;
+
+    let mut streams = broker.admin().describe_all_streams(&question);
+    streams.retain(|stream| {
+        let name = stream.name.as_str();
+        is_found(name, &find) && (wants_internal || !name.starts_with("__")) && gate.sees(Resource::stream(name))
+    });
+    let partitions = streams.iter().flat_map(|stream| &stream.partitions);
+    survey.note_uncounted(partitions.filter(|partition| partition.leader.is_none() && !partition.paused).count());
+
+    let figures = figures_by_stream(&survey, caller);
+    let figures_of = |stream: &StreamDescription| figures.get(stream.name.as_str()).copied().unwrap_or_default();
+    match order {
+        // The broker lists them so.
+        Order::Name => {}
+        Order::Messages => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).messages)),
+        Order::Size => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).bytes)),
+        Order::Rate => streams.sort_by(|one, other| figures_of(other).rate.total_cmp(&figures_of(one).rate)),
+        Order::Lag => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).lag)),
+    }
+    let rows = page.rows(&streams, |stream| listed(broker, &question, stream, figures_of(stream)));
+    Ok(StreamList { count: streams.len(), streams: rows, missing: survey.missing })
+}
+
+/// Adds up the reports. Each partition counts once, because only its leader reports it.
+fn figures_by_stream<'a>(survey: &'a Survey, caller: &'a Caller) -> HashMap<&'a str, Figures> {
+    let mut by_stream: HashMap<&str, Figures> = HashMap::new();
+    for reported in survey.each().flat_map(|report| &report.streams) {
+        let figures = by_stream.entry(reported.stream.as_str()).or_default();
+        figures.messages = figures.messages.saturating_add(reported.messages.unwrap_or_default());
+        figures.bytes += reported.stored_bytes;
+        figures.rate += reported.messages_per_second;
+    }
+
+    let mut lags: HashMap<&str, Vec<&GroupLag>> = HashMap::new();
+    for lag in survey.lags(&caller.gate) {
+        lags.entry(lag.stream.as_str()).or_default().push(lag);
+    }
+    for (stream, lags) in lags {
+        let groups = TotalLag::by_group(lags);
+        let figures = by_stream.entry(stream).or_default();
+        figures.group_count = groups.len();
+        figures.lag = groups.values().map(|lag| lag.messages).max();
+    }
+    by_stream
+}
+
+fn listed(broker: &Broker, question: &Authorized<()>, stream: &StreamDescription, figures: Figures) -> ListedStream {
+    let name = stream.name.as_str();
+    let settings = broker.admin().stream_settings(question, name).unwrap_or_default();
+    let mut states: BTreeSet<_> = stream.partitions.iter().filter_map(unusual_state).collect();
+    if broker.kafka().stream(name).is_some_and(|agreed| agreed.overrides.topic_configs.is_mirror()) {
+        states.insert("copy");
+    }
+    ListedStream {
+        name: name.to_owned(),
+        partition_count: stream.partitions.len(),
+        figures,
+        retention: settings.iter().filter_map(retention).collect(),
+        states,
+    }
+}
+
+/// A few words for a setting that removes messages.
+fn retention(setting: &DescribedSetting) -> Option<String> {
+    match setting.definition.field()? {
+        _ if setting.value == "0" => None,
+        StreamSetting::RetentionMaxAge | StreamSetting::RetentionMaxBytes => Some(setting.readable()),
+        StreamSetting::RetentionMaxMessages => Some(format!("{} messages", setting.value)),
+        StreamSetting::CompactEnabled if setting.value == "true" => Some("compacted".to_owned()),
+        _ => None,
+    }
+}

@@ -40,5 +40,4 @@ pub use operations::{
 };
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
-pub(crate) use schema_metrics::time_registry;
 pub use transactions::HoldingTransaction;

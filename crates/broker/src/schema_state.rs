@@ -88,14 +88,14 @@ impl Default for SchemasConfig {
     }
 }
 
-/// One question to an outside registry.
+/// One request to an outside registry.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) began: Instant,
     pub(crate) result: Result<Option<Arc<ResolvedSchema>>, String>,
 }
 
-/// The last question about a name. It is locked during the next one.
+/// The last request about a name. It is locked during the next one.
 pub(crate) type LastAttempt = Arc<tokio::sync::Mutex<Option<Attempt>>>;
 
 /// A name that an outside registry was asked about a moment ago.
@@ -115,7 +115,7 @@ pub(crate) struct SchemaState {
     pub(crate) lookups: Mutex<BTreeMap<SchemaName, Lookup>>,
     pub(crate) lookup_permits: Pool,
     pub(crate) requests: Pool,
-    /// It has one place, so that this server's changes do not spoil each other's offsets. Users take turns at it.
+    /// It has one permit, so that this server's changes do not spoil each other's offsets. Users take turns at it.
     pub(crate) writing: Pool,
     /// Whether a request to an outside registry has failed. A client may have caused that with a name.
     pub(crate) may_have_outage: AtomicBool,

@@ -1,7 +1,21 @@
 //! The registry of schemas, and the checks of messages.
 //!
-//! `following` keeps this server's copy of `__schemas`, and `changing` appends to it. `resolving` gets a schema
-//! from that copy or from an outside registry. `lookups` has the answers for one request, and `checker` uses them.
+//! # One checked message
+//!
+//! 1. A burst and a batch publisher take only a [`Checked`] request, which `checker` makes. So no listener can forget
+//!    the check. It runs on the server that has the client, before any other receiver gets the message.
+//! 2. A [`Validator`](liftbridge_schemas::Validator) decides with the cached schemas, which `lookups` shows to it. It
+//!    never waits: if it lacks a schema, it names that schema.
+//! 3. `resolving` gets the schema from this server's copy of `__schemas` or from an outside registry, and compiles it.
+//!    Then the check runs again. The connection waits meanwhile, so its messages keep their order.
+//! 4. A large or costly request is checked in the compute pool, in several passes. `progress` has how far it has come.
+//!
+//! `rights` says which schemas a publisher may use. `decoding` uses the same lookups to turn messages into JSON.
+//!
+//! # One change of the registry
+//!
+//! `following` keeps this server's copy of `__schemas`. `changing` decides each change on that copy, and appends it
+//! at the copy's end. There is no coordinator. `docs/schemas.md` has the protocol.
 
 mod changing;
 mod checker;
@@ -100,6 +114,7 @@ impl<'a> SchemaCalls<'a> {
         done.unwrap_or_else(|_| Err(Code::BadSchema.because("the schema cannot be processed: see the server's log")))
     }
 
+    /// Fails unless the cluster's own registry is in use. A user's stream with its name must never be read as one.
     pub(crate) fn check_internal(self) -> Result<(), RegistryError> {
         match &self.config().source {
             RegistrySource::Internal if self.broker.is_servers_stream(SCHEMAS.name) => {

@@ -33,8 +33,8 @@ impl From<Refusal> for RegistryError {
 impl NeedsRights for ChangeSchemas {
     fn need(&self) -> Need<'_> {
         match &self.change {
-            SchemaChange::Register(it) if self.only_managers_register => to_manage(Some(&it.subject)),
-            SchemaChange::Register(it) => Need::on(Action::Publish, stream_of(&it.subject)),
+            SchemaChange::Register(asked) if self.only_managers_register => to_manage(Some(&asked.subject)),
+            SchemaChange::Register(asked) => Need::on(Action::Publish, stream_of(&asked.subject)),
             SchemaChange::Delete { subject, .. } => to_manage(Some(subject)),
             SchemaChange::Configure { subject, .. } | SchemaChange::SetMode { subject, .. } => {
                 to_manage(subject.as_deref())
@@ -63,30 +63,28 @@ impl NeedsRights for ChangeSchemas {
 
 impl Change for ChangeSchemas {
     fn details(&self) -> String {
-        let (subject, what) = match &self.change {
-            SchemaChange::Register(it) => {
-                let id = it.imported.map(|imported| format!(" id={}", imported.id)).unwrap_or_default();
-                (Some(&it.subject), format!("type={}{id}", it.definition.schema_type.name()))
+        let what = match &self.change {
+            SchemaChange::Register(asked) => {
+                let id = asked.imported.map(|imported| format!(" id={}", imported.id)).unwrap_or_default();
+                format!("type={}{id}", asked.definition.schema_type.name())
             }
-            SchemaChange::Delete { subject, version, is_permanent } => {
+            SchemaChange::Delete { version, is_permanent, .. } => {
                 let version = version.map_or_else(|| "all".to_owned(), |version| version.to_string());
-                (Some(subject), format!("version={version} permanent={is_permanent}"))
+                format!("version={version} permanent={is_permanent}")
             }
-            SchemaChange::Configure { subject, config } => {
-                let ConfigJson { compatibility_level, compatibility_policy, normalize, .. } =
-                    config.map(ConfigJson::of).unwrap_or_default();
-                let [level, policy, normalize] =
-                    [compatibility_level, compatibility_policy, normalize.map(|it| it.to_string())]
-                        .map(|it| it.unwrap_or_else(|| if config.is_some() { "same" } else { "default" }.to_owned()));
-                (subject.as_ref(), format!("level={level} policy={policy} normalize={normalize}"))
+            SchemaChange::Configure { config, .. } => {
+                let json = config.map(ConfigJson::of).unwrap_or_default();
+                let unset = if config.is_some() { "same" } else { "default" };
+                let level = json.compatibility_level.as_deref().unwrap_or(unset);
+                let policy = json.compatibility_policy.as_deref().unwrap_or(unset);
+                let normalize = json.normalize.map_or_else(|| unset.to_owned(), |flag| flag.to_string());
+                format!("level={level} policy={policy} normalize={normalize}")
             }
-            SchemaChange::SetMode { subject, mode, .. } => {
-                (subject.as_ref(), format!("mode={}", mode.map_or("default", Mode::name)))
-            }
-            SchemaChange::Restore(registry) => (None, format!("schemas={}", registry.schema_count())),
-            SchemaChange::SkipIds => (None, "skip ids".to_owned()),
+            SchemaChange::SetMode { mode, .. } => format!("mode={}", mode.map_or("default", Mode::name)),
+            SchemaChange::Restore(registry) => format!("schemas={}", registry.schema_count()),
+            SchemaChange::SkipIds => "skip ids".to_owned(),
         };
-        format!("subject={:.255} {what}", subject.map_or("*", String::as_str))
+        format!("subject={:.255} {what}", self.change.subject().unwrap_or("*"))
     }
 }
 
@@ -118,9 +116,9 @@ impl Caller {
     /// See [`Self::registry`].
     pub async fn registry_with(&self, broker: &Broker, name: &SchemaName) -> Result<View, RegistryError> {
         if name.subject().is_none() {
-            let at_hand = View::new(broker.schemas().local_registry(&self.ask_about(None)?)?, self.may_read_subject());
-            if at_hand.schema(name).is_ok() {
-                return Ok(at_hand);
+            let local = View::new(broker.schemas().local_registry(&self.ask_about(None)?)?, self.may_read_subject());
+            if local.schema(name).is_ok() {
+                return Ok(local);
             }
         }
         self.registry(broker, name.subject()).await
@@ -134,6 +132,8 @@ impl Caller {
         if !broker.schemas().is_outside() {
             return self.registry_with(broker, name).await?.registered(name);
         }
+
+        // An outside registry knows nothing of the client's rights, so hidden subjects are removed here.
         let mut found = broker.schemas().outside_schema(&self.ask_about(name.subject())?, name).await?;
         found.versions.retain(|version| self.may(to_read(&version.subject)));
         let is_shown = !found.versions.is_empty() || name.subject().is_some() || self.may(to_manage(None));

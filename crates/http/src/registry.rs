@@ -53,7 +53,11 @@ impl Failure {
 
 impl From<RegistryError> for Failure {
     fn from(RegistryError { code, text }: RegistryError) -> Self {
-        Self { status: StatusCode::from_u16(code.status()).unwrap_or(StatusCode::BAD_REQUEST), code: code as u16, text }
+        Self {
+            status: StatusCode::from_u16(code.status()).unwrap_or(StatusCode::BAD_REQUEST),
+            code: code.number(),
+            text,
+        }
     }
 }
 

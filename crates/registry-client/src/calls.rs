@@ -23,6 +23,7 @@ impl RegistryClient {
             }
             _ => self.get(&["subjects", name.subject().unwrap_or_default(), "versions", "latest"], "").await?,
         };
+
         let Some(found) = found else { return Ok(None) };
         let id = match name {
             SchemaName::Id(id) => Some(*id),
@@ -32,6 +33,7 @@ impl RegistryClient {
             }
             _ => None,
         };
+
         let mut registered = found.into_registered(id).map_err(RegistryFailure::new)?;
         if name.subject().is_none() {
             let path = ["schemas", "ids", &registered.id.to_string(), "versions"];
@@ -84,11 +86,15 @@ impl RegistryClient {
     /// # Errors
     /// See [`Self::schema`]. Also when the registry gives it another id.
     pub async fn import(&self, at: &SubjectVersion, schema: &RegisteredSchema) -> Result<(), RegistryFailure> {
-        let (mode, versions) = (["mode", &at.subject], ["subjects", &at.subject, "versions"]);
+        let mode = ["mode", &at.subject];
+        let versions = ["subjects", &at.subject, "versions"];
         self.call::<Value>(Method::PUT, &mode, "force=true", Some(json!({ "mode": "IMPORT" }))).await?;
-        let (id, version, guid) = (Some(schema.id), Some(at.version.into()), schema.guid.map(guid_text));
+        let id = Some(schema.id);
+        let version = Some(at.version.into());
+        let guid = schema.guid.map(guid_text);
         let body = json!(SchemaJson { id, version, guid, ..SchemaJson::of(&schema.definition) });
         let added = self.call::<SchemaJson>(Method::POST, &versions, "", Some(body)).await;
+        // The mode is reset after a failure too. Otherwise the subject would go on refusing ordinary registrations.
         let reset = self.call::<Value>(Method::DELETE, &mode, "", None).await;
         if added?.id != id {
             return Err(RegistryFailure::new(format!("the registry has not kept the id {} of {at}", schema.id)));

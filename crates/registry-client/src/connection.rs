@@ -82,10 +82,12 @@ impl RegistryClient {
     /// # Errors
     /// When the address is wrong, or a file cannot be used.
     pub fn new(config: &RegistryConfig) -> Result<Self, RegistryFailure> {
+        // The address is shown in errors, so it must have no secret.
         let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && url.query().is_none();
         let url = Url::parse(&config.url).ok().filter(|url| ["http", "https"].contains(&url.scheme()) && is_plain(url));
         let url = url
             .ok_or_else(|| RegistryFailure::new("a registry is a URL with `http://` or `https://`, without a login"))?;
+
         let unusable =
             |path: &PathBuf, error: &dyn Error| RegistryFailure::new(format!("`{}`: {error}", path.display()));
         let trust = match &config.authorities {
@@ -96,12 +98,17 @@ impl RegistryClient {
         let read = |[certificate, key]: &[PathBuf; 2]| {
             KeyPair::read(certificate, key).map_err(|it| unusable(certificate, &it))
         };
+
         let identity = config.identity.as_ref().map(read).transpose()?.map(|pair| pair.resolver() as _);
         let tls = client_config(Arc::new(ServerVerifier::new(Trust::Fixed(trust), DialedName)), identity);
         let builder = Client::builder().tls_backend_preconfigured(tls).redirect(redirect::Policy::none()).no_proxy();
         let http = builder.timeout(config.timeout).user_agent("liftbridge").build().map_err(RegistryFailure::new)?;
+
+        // A file that cannot be read is reported now, and not at the first request.
         let Login { password_file, token_file, .. } = &config.login;
-        [password_file, token_file].into_iter().flatten().try_for_each(|path| secret_in(path).map(drop))?;
+        for path in [password_file, token_file].into_iter().flatten() {
+            secret_in(path)?;
+        }
         Ok(Self { url, login: config.login.clone(), http })
     }
 
@@ -147,9 +154,11 @@ impl RegistryClient {
         if let Some(body) = body {
             request = request.header(header::CONTENT_TYPE, MEDIA_TYPE).body(body.to_string());
         }
+
         let failed =
             |reason: &dyn fmt::Display| RegistryFailure::new(format!("the registry `{}`: {reason}", self.url()));
-        let (mut answer, mut bytes) = (request.send().await.map_err(|it| failed(&cause(&it)))?, Vec::new());
+        let mut answer = request.send().await.map_err(|it| failed(&cause(&it)))?;
+        let mut bytes = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(|it| failed(&cause(&it)))? {
             bytes.extend_from_slice(&piece);
             if bytes.len() > ANSWER_BYTES_MAX {
@@ -176,7 +185,7 @@ fn cause(error: &reqwest::Error) -> String {
     let innermost = std::iter::successors(Some(error as &dyn Error), |it| (*it).source()).last();
     match innermost {
         _ if error.is_timeout() => "it does not answer in time".to_owned(),
-        Some(it) if let Some(it) = it.downcast_ref() => liftbridge_tls::explain_connection(it),
+        Some(cause) if let Some(cause) = cause.downcast_ref() => liftbridge_tls::explain_connection(cause),
         other => other.map(ToString::to_string).unwrap_or_default(),
     }
 }

@@ -44,6 +44,7 @@ impl Bundle {
         if found.schema_type != self.own.schema_type {
             return Err(InvalidSchema::new(format_args!("the reference {target} is {}", found.schema_type.name())));
         }
+
         let targets = found.references.iter().map(|it| &it.target);
         self.missing.extend(targets.filter(|it| !self.found.contains_key(it)).cloned());
         self.missing.remove(&target);
@@ -82,8 +83,11 @@ impl Bundle {
         done: &mut BTreeMap<&'a str, usize>,
         imports: &mut Vec<Import<'a>>,
     ) -> Result<usize, InvalidSchema> {
+        // This ends the recursion for references that form a circle.
+        check_depth(depth)?;
+
         let mut height = 0;
-        for reference in of.references.iter().filter(|_| depth <= BUNDLE_DEPTH_MAX) {
+        for reference in &of.references {
             let name = reference.name.as_str();
             if !done.contains_key(name) {
                 let missing = || InvalidSchema::new(format_args!("the reference {} is missing", reference.target));
@@ -96,21 +100,29 @@ impl Bundle {
             }
             height = height.max(done[name] + 1);
         }
-        if depth + height > BUNDLE_DEPTH_MAX {
-            let reason = format!("its references form a circle, or are more than {BUNDLE_DEPTH_MAX} deep");
-            return Err(InvalidSchema::new(reason));
-        }
+        check_depth(depth + height)?;
         Ok(height)
     }
 }
 
 pub(crate) fn check_size(definition: &SchemaDefinition) -> Result<(), InvalidSchema> {
-    let too_large = || InvalidSchema::new(format_args!("it has more than {TEXT_BYTES_MAX} bytes"));
-    (bytes_of(definition) <= TEXT_BYTES_MAX).then_some(()).ok_or_else(too_large)
+    if bytes_of(definition) > TEXT_BYTES_MAX {
+        return Err(InvalidSchema::new(format_args!("it has more than {TEXT_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+fn check_depth(depth: usize) -> Result<(), InvalidSchema> {
+    if depth > BUNDLE_DEPTH_MAX {
+        let reason = format!("its references form a circle, or are more than {BUNDLE_DEPTH_MAX} deep");
+        return Err(InvalidSchema::new(reason));
+    }
+    Ok(())
 }
 
 fn bytes_of(SchemaDefinition { text, references, metadata, rule_set, .. }: &SchemaDefinition) -> usize {
     const REFERENCE_BYTES: usize = 48;
-    let references = references.iter().map(|it| REFERENCE_BYTES + it.name.len() + it.target.subject.len());
+    let references =
+        references.iter().map(|reference| REFERENCE_BYTES + reference.name.len() + reference.target.subject.len());
     text.len() + metadata.len() + rule_set.len() + references.sum::<usize>()
 }

@@ -15,6 +15,14 @@ const BUDGET_STEPS: usize = 32;
 /// Whether one schema reads another. The outer error means that the comparison has no result.
 pub(crate) type Verdict = Result<Result<(), Mismatch>, InvalidSchema>;
 
+/// Whether a JSON Schema may add a property to an open object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Policy {
+    /// It may not, because older values may have that property with another type.
+    Strict,
+    Lenient,
+}
+
 /// Numbers that stand for a reader's type and a writer's type.
 pub(crate) type Pair = [usize; 2];
 
@@ -60,6 +68,7 @@ impl Comparison {
         if !self.assumed.insert(pair) {
             return Ok(());
         }
+
         let Err(mismatch) = self.deeper(compare) else { return Ok(()) };
         self.steps(mismatch.memory_bytes() / 160)?;
         self.failed.insert(pair, mismatch.clone());

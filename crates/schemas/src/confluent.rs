@@ -54,15 +54,18 @@ impl ReferenceJson {
 impl SchemaJson {
     /// The members of a definition. Avro has no `schemaType`, because the first clients knew no other.
     pub fn of(definition: &SchemaDefinition) -> Self {
-        let reference = |it: &SchemaReference| ReferenceJson {
-            name: it.name.clone(),
-            subject: it.target.subject.clone(),
-            version: it.target.version.into(),
+        let reference = |reference: &SchemaReference| ReferenceJson {
+            name: reference.name.clone(),
+            subject: reference.target.subject.clone(),
+            version: reference.target.version.into(),
         };
         let references = Vec::from_iter(definition.references.iter().map(reference));
         Self {
-            schema_type: Some(definition.schema_type).filter(|it| *it != SchemaType::Avro).map(|it| it.name().into()),
-            references: Some(references).filter(|it| !it.is_empty()),
+            schema_type: match definition.schema_type {
+                SchemaType::Avro => None,
+                other => Some(other.name().into()),
+            },
+            references: if references.is_empty() { None } else { Some(references) },
             metadata: serde_json::from_str(&definition.metadata).unwrap_or_default(),
             rule_set: serde_json::from_str(&definition.rule_set).unwrap_or_default(),
             schema: Some(definition.text.clone()),
@@ -81,9 +84,10 @@ impl SchemaJson {
             schema_type.ok_or_else(|| Code::BadSchema.because("the type is `AVRO`, `PROTOBUF` or `JSON`"))?;
         let text = self.schema.take().ok_or_else(|| Code::BadSchema.because("the member `schema` is missing"))?;
         let mut definition = SchemaDefinition::new(schema_type, text);
-        let reference = |mut it: ReferenceJson| SchemaReference::new(std::mem::take(&mut it.name), it.target());
+        let reference = |mut json: ReferenceJson| SchemaReference::new(std::mem::take(&mut json.name), json.target());
         definition.references = self.references.take().into_iter().flatten().map(reference).collect();
-        (definition.metadata, definition.rule_set) = (unless_empty(&self.metadata), unless_empty(&self.rule_set));
+        definition.metadata = unless_empty(&self.metadata);
+        definition.rule_set = unless_empty(&self.rule_set);
         Ok(definition)
     }
 
@@ -128,7 +132,9 @@ impl ConfigJson {
         Self {
             compatibility: None,
             compatibility_level: config.level.map(|level| level.name().to_owned()),
-            compatibility_policy: config.is_lenient.map(|it| if it { "LENIENT" } else { "STRICT" }.to_owned()),
+            compatibility_policy: config
+                .is_lenient
+                .map(|is_lenient| if is_lenient { "LENIENT" } else { "STRICT" }.to_owned()),
             normalize: config.normalizes,
         }
     }
@@ -163,5 +169,8 @@ pub fn guid_text(guid: u128) -> String {
 /// `None` if the text is no guid.
 pub fn parse_guid(text: &str) -> Option<u128> {
     let hex = text.replace('-', "");
-    u128::from_str_radix(&hex, 16).ok().filter(|_| hex.len() == 32)
+    if hex.len() != 32 {
+        return None;
+    }
+    u128::from_str_radix(&hex, 16).ok()
 }

@@ -91,6 +91,6 @@ impl Decoder {
         let decoded = framed
             .open(schema)
             .and_then(|(record, data)| Ok(Decoded { schema_id: found.id, record, json: schema.decode(record, data)? }));
-        decoded.map_err(|it| ValidateError::Mismatch(it.under(&framed.name)))
+        decoded.map_err(|mismatch| ValidateError::Mismatch(mismatch.under(&framed.name)))
     }
 }

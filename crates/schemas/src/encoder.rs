@@ -55,12 +55,15 @@ impl Encoder {
                     .to_owned(),
             ));
         }
-        let (subject, has_id) = (rule.subject(message.unwrap_or_default()), rule.check != SchemaCheck::Plain);
+
+        let subject = rule.subject(message.unwrap_or_default());
+        let has_id = rule.check != SchemaCheck::Plain;
         let is_named = has_id || choice.version.is_some();
         let found = if is_named { ResolvedSchema::named(&choice.name(rule), answers)? } else { rule.latest(answers)? };
         let schema = Arc::clone(found.compiled()?);
-        let record =
-            schema.record_named(message).map_err(|it| ValidateError::Mismatch(it.under(found.label(&subject))))?;
+        let record = schema
+            .record_named(message)
+            .map_err(|mismatch| ValidateError::Mismatch(mismatch.under(found.label(&subject))))?;
         let prefix = if has_id { prefix(found.id, &schema, record) } else { Vec::new() };
         Ok(Self { id: found.id, schema, record, prefix, keeps_mismatches: false })
     }
@@ -96,6 +99,8 @@ impl Encoder {
             Err(_) if self.keeps_mismatches => return Ok(()),
             Err(mismatch) => return Err(mismatch),
         }
+
+        // Such a header wins over the id in the value, so readers would decode with the wrong schema.
         headers.retain(|header| header.name != VALUE_ID_HEADER);
         Ok(())
     }

@@ -74,11 +74,13 @@ impl Items {
     #[inline]
     pub(crate) fn count(&mut self, depth: usize) -> Result<(), Mismatch> {
         self.0 = self.0.saturating_add(1);
-        match (self.are_too_many(), depth > DEPTH_MAX) {
-            (false, false) => Ok(()),
-            (true, _) => Err(Mismatch::too_many_items()),
-            (_, true) => Err(Mismatch::too_deep()),
+        if self.are_too_many() {
+            return Err(Mismatch::too_many_items());
         }
+        if depth > DEPTH_MAX {
+            return Err(Mismatch::too_deep());
+        }
+        Ok(())
     }
 
     #[inline]

@@ -47,7 +47,7 @@ const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct JsonSchema {
     documents: Documents,
     checker: Checker,
-    /// Of a value.
+    /// The deepest nesting of a value. A deeper one could overflow the stack in its check.
     depth_max: usize,
     pub(crate) pattern_bytes: usize,
 }
@@ -73,15 +73,19 @@ impl JsonSchema {
             let dry_run = compile_cost::dry_run(&documents, &estimate, budget);
             budget.check()?;
             // The text of the error would show the changes of the dry run.
-            dry_run.map_err(|it| InvalidSchema::new(at_its_field(Mismatch::new(it.masked_with("the value")), &it)))?;
+            dry_run.map_err(|error| {
+                InvalidSchema::new(at_its_field(Mismatch::new(error.masked_with("the value")), &error))
+            })?;
         }
+
         let is_quick = late_steps <= QUICK_LATE_STEPS_MAX
             && !estimate.backtracks()
             && !estimate.has_unknown_references()
             && weight::is_quick(documents.root(), &estimate, budget);
-        let built = match is_quick {
-            true => Checker::quick(&documents, &estimate),
-            false => Checker::costly(&documents, &estimate, estimate.step_costs(applied)),
+        let built = if is_quick {
+            Checker::quick(&documents, &estimate)
+        } else {
+            Checker::costly(&documents, &estimate, estimate.step_costs(applied))
         };
         let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Mismatch::new(&error), &error)))?;
         Ok(Self { documents, checker, depth_max, pattern_bytes: estimate.pattern_bytes() })
@@ -93,7 +97,9 @@ impl JsonSchema {
 
     pub(crate) fn forms(&self, text: &str) -> Forms {
         let mut canonical = Vec::new();
-        Cell::parse(text).iter().for_each(|cell| cell.write(&mut canonical));
+        if let Ok(cell) = Cell::parse(text) {
+            cell.write(&mut canonical);
+        }
         let canonical = String::from_utf8_lossy(&canonical).into_owned();
         Forms { stored: text.to_owned(), canonical, normalized: self.documents.root().value.to_string() }
     }
@@ -116,8 +122,13 @@ impl JsonSchema {
         if self.checker.is_valid(&value)? {
             return Ok(());
         }
-        let searched = work::is_searchable(self.documents.root(), &value).then(|| self.checker.fault(&value));
-        Err(searched.flatten().map_or_else(|| Mismatch::new("it does not fit"), |it| mismatch(&it)))
+
+        if work::is_searchable(self.documents.root(), &value)
+            && let Some(fault) = self.checker.fault(&value)
+        {
+            return Err(mismatch(&fault));
+        }
+        Err(Mismatch::new("it does not fit"))
     }
 
     /// The value as it is, on one line.

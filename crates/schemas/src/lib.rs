@@ -13,7 +13,8 @@
 //!
 //! let text = r#"{"type": "record", "name": "Order", "fields": [{"name": "count", "type": "int"}]}"#;
 //! let schema = Schema::compile(&Bundle::new(SchemaDefinition::new(SchemaType::Avro, text)))?;
-//! let (record, mut value) = (schema.record_named(None)?, Vec::new());
+//! let record = schema.record_named(None)?;
+//! let mut value = Vec::new();
 //! schema.encode(record, r#"{"count": 3}"#, RowRules::default(), &mut value)?;
 //! assert_eq!(value, [6]);
 //! assert_eq!(schema.decode(record, &value)?, r#"{"count":3}"#);
@@ -54,7 +55,7 @@ pub use limits::TEXT_BYTES_MAX;
 pub use lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
 pub use mismatch::{InvalidSchema, Mismatch};
 pub use registry::{
-    Change, Code, Config, Decision, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
+    Change, Code, Config, Decision, Deleted, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
     RegistryError, Stored, View,
 };
 pub use row::RowRules;

@@ -51,6 +51,7 @@ impl ResolvedSchema {
         self.versions.iter().map(|it| &it.subject).chain(&self.deleted_in).map(String::as_str).chain(whole)
     }
 
+    /// The schema with this name. Only a fresh answer can say that there is none.
     pub(crate) fn named(name: &SchemaName, answers: &dyn SchemaLookup) -> Result<Arc<Self>, ValidateError> {
         match answers.find(name) {
             Some(LookupAnswer { found: Some(found), .. }) => Ok(found),
@@ -67,6 +68,7 @@ impl ResolvedSchema {
             .map_err(|error| ValidateError::Mismatch(format!("schema {} cannot be used: {error}", self.id)))
     }
 
+    /// Its newest version in this subject.
     pub(crate) fn version_in(&self, subject: &str) -> Option<&SubjectVersion> {
         let end = self.versions.partition_point(|it| it.subject.as_str() <= subject);
         self.versions[..end].last().filter(|it| it.subject == subject)

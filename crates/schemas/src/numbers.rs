@@ -24,11 +24,18 @@ impl BigInteger {
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
         let all = [whole, fraction].concat();
         let is_number = !all.is_empty() && all.bytes().all(|it| it.is_ascii_digit());
-        let exponent = exponent.parse::<i32>().ok().filter(|_| is_number).ok_or_else(not_a_number)?;
-        let (is_negative, significant) = (mantissa.starts_with('-'), all.trim_matches('0'));
+        if !is_number {
+            return Err(not_a_number());
+        }
+
+        let exponent = exponent.parse::<i32>().map_err(|_| not_a_number())?;
+
+        let is_negative = mantissa.starts_with('-');
+        let significant = all.trim_matches('0');
         if significant.is_empty() {
             return Ok(Self { is_negative: false, digits: String::new() });
         }
+
         let last_zeros = all.len() - all.trim_end_matches('0').len();
         let zeros = (scale + last_zeros) as i128 + i128::from(exponent) - fraction.len() as i128;
         let zeros = usize::try_from(zeros).map_err(|_| match scale {
@@ -62,17 +69,24 @@ impl BigInteger {
 
     /// `None` if it is too large.
     pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
-        let mut rest = Some(shortest(bytes)).filter(|it| it.len() <= DECIMAL_BYTES_MAX)?.to_vec();
+        let bytes = shortest(bytes);
+        if bytes.len() > DECIMAL_BYTES_MAX {
+            return None;
+        }
+
+        let mut rest = bytes.to_vec();
         let is_negative = rest.first().is_some_and(|first| *first >= 0x80);
         if is_negative {
             negate(&mut rest);
         }
+
         let mut digits = Vec::new();
         while rest.iter().any(|byte| *byte != 0) {
             let mut remainder = 0;
             for byte in &mut rest {
                 let number = u16::from_be_bytes([remainder, *byte]);
-                (*byte, remainder) = ((number / 10).to_be_bytes()[1], (number % 10) as u8);
+                *byte = (number / 10).to_be_bytes()[1];
+                remainder = (number % 10) as u8;
             }
             digits.push(char::from(b'0' + remainder));
         }
@@ -90,7 +104,9 @@ impl BigInteger {
 fn negate(bytes: &mut [u8]) {
     let mut carry = true;
     for byte in bytes.iter_mut().rev() {
-        (*byte, carry) = (!*byte).overflowing_add(carry.into());
+        let (sum, overflows) = u8::overflowing_add(!*byte, carry.into());
+        *byte = sum;
+        carry = overflows;
     }
 }
 
@@ -111,7 +127,8 @@ pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Mism
     /// Each whole number with so many digits fits an `f32`.
     const EXACT_DIGITS_MAX: usize = 7;
     let number = text.parse::<T>().map_err(|_| not_a_number())?;
-    let (wide, digits) = (number.into(), text.trim_start_matches(['-', '+', '0']));
+    let wide = number.into();
+    let digits = text.trim_start_matches(['-', '+', '0']);
     if !f64::is_finite(wide) {
         return if is_special_float(text) { Ok(number) } else { Err(out_of_range()) };
     }

@@ -18,7 +18,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
 
-use self::check::Layout;
+use self::check::{FileLayouts, Layout};
 use self::print::Order;
 use crate::budget::Budget;
 use crate::bundle::Import;
@@ -46,7 +46,7 @@ impl Protobuf {
             return Err(InvalidSchema::new("the schema is empty"));
         }
         let files::Compiled { file, encoded } = files::compile(text, imports, budget)?;
-        let (layouts, outermost) = Layout::of_all(&file);
+        let FileLayouts { layouts, outermost } = Layout::of_all(&file);
         let oneofs = layouts.iter().flat_map(|layout| layout.descriptor.oneofs());
         let widest_oneof = oneofs.map(|oneof| oneof.fields().len()).max().unwrap_or(0);
         Ok(Self { file, encoded, layouts, outermost, widest_oneof })
@@ -80,10 +80,12 @@ impl Protobuf {
     #[inline]
     pub(crate) fn read_path(&self, input: &mut Input<'_>) -> Result<RecordType, Mismatch> {
         let count = input.zigzag()?;
-        let (mut found, mut choices) = (self.outermost.first().filter(|_| count == 0), &self.outermost);
+        let mut found = if count == 0 { self.outermost.first() } else { None };
+        let mut choices = &self.outermost;
         for _ in 0..count {
             let chosen = usize::try_from(input.zigzag()?).ok().and_then(|it| choices.get(it)).ok_or_else(no_message)?;
-            (found, choices) = (Some(chosen), &self.layouts[chosen.0].nested);
+            found = Some(chosen);
+            choices = &self.layouts[chosen.0].nested;
         }
         found.copied().ok_or_else(no_message)
     }
@@ -95,7 +97,9 @@ impl Protobuf {
         // A descriptor's path has the number of a field before each position.
         let positions = self.layouts[record.0].descriptor.path().iter().skip(1).step_by(2);
         write_count(positions.len(), bytes);
-        positions.for_each(|position| write_count(position.unsigned_abs() as usize, bytes));
+        for position in positions {
+            write_count(position.unsigned_abs() as usize, bytes);
+        }
     }
 
     /// Follows Protobuf's JSON mapping, with the fields' own names, and with those that have their default.

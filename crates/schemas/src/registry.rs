@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use liftbridge_types::{SCHEMA_SUBJECT_BYTES_MAX, SchemaDefinition, SubjectVersion};
 
+use self::deleting::Deletion;
 pub use self::error::{Code, RegistryError};
 pub use self::record::Record;
 use self::record::RecordContent;
@@ -36,8 +37,9 @@ pub struct Stored {
     pub guid: u128,
     /// The schema.
     pub definition: SchemaDefinition,
-    /// Of its canonical and its normalized form, each with references, metadata and rules.
+    /// The hash of its canonical form, with references, metadata and rules. Equal for two spellings of one schema.
     same: Hash,
+    /// The hash of its normalized form, in which the order of fields, imports and keys does not count either.
     normal: Hash,
 }
 
@@ -58,13 +60,29 @@ struct Version {
     is_deleted: bool,
 }
 
+/// Whether a search finds the versions that are deleted, but not yet permanently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deleted {
+    /// It finds them like other versions.
+    Included,
+    /// It skips them.
+    Excluded,
+}
+
+impl Deleted {
+    fn shows(self, is_deleted: bool) -> bool {
+        self == Self::Included || !is_deleted
+    }
+}
+
 /// Subjects, versions and ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registry {
     schemas: BTreeMap<i32, Arc<Stored>>,
-    /// The ids that are deleted permanently, each with what it was.
+    /// The ids that are deleted permanently, with the hashes of their schemas. Stored messages may still name such an
+    /// id, so an import must not give it to another schema.
     retired: BTreeMap<i32, Hash>,
-    /// No id up to this one is given to a new schema.
+    /// No id up to this one is given to a new schema. It never falls, because stored messages may name any of them.
     last_id: i32,
     versions: BTreeMap<SubjectVersion, Version>,
     /// By subject. `None` has the defaults.
@@ -142,7 +160,7 @@ impl Registry {
     /// Takes in the next record. One that cannot be read counts as [damage](Self::on_damage).
     pub fn apply(&mut self, key: &[u8], value: &[u8]) {
         match RecordContent::decode(key, value) {
-            Some(fact) => self.learn(fact),
+            Some(content) => self.apply_content(content),
             None => self.on_damage("a record cannot be read"),
         }
     }
@@ -162,8 +180,8 @@ impl Registry {
         self.schemas.len()
     }
 
-    fn learn(&mut self, fact: RecordContent) {
-        match fact {
+    fn apply_content(&mut self, content: RecordContent) {
+        match content {
             RecordContent::Schema(stored) => {
                 self.forget_schema(stored.id);
                 self.by_hash.insert((stored.same, stored.id));
@@ -176,9 +194,13 @@ impl Registry {
                 self.retired.insert(id, same);
             }
             RecordContent::Version(at, version) => {
-                self.versions.remove(&at).map(|before| self.uses.remove(&(before.id, at.clone())));
-                self.uses.extend(version.map(|it| (it.id, at.clone())));
-                self.versions.extend(version.map(|it| (at, it)));
+                if let Some(before) = self.versions.remove(&at) {
+                    self.uses.remove(&(before.id, at.clone()));
+                }
+                if let Some(version) = version {
+                    self.uses.insert((version.id, at.clone()));
+                    self.versions.insert(at, version);
+                }
             }
             RecordContent::Config(subject, config) => set(&mut self.configs, subject, config),
             RecordContent::Mode(subject, mode) => set(&mut self.modes, subject, mode),
@@ -186,7 +208,7 @@ impl Registry {
         }
     }
 
-    /// Prepares for another record about this id.
+    /// Removes a schema from the indexes before a newer record about its id is applied. The id stays used.
     fn forget_schema(&mut self, id: i32) {
         self.last_id = self.last_id.max(id);
         self.retired.remove(&id);
@@ -198,22 +220,35 @@ impl Registry {
         }
     }
 
-    /// Validates a change. This can take long.
+    /// Checks a change against this state, and returns the records that make it. This can take long.
     ///
     /// # Errors
     /// When the change is refused.
     pub fn decide(&self, change: &Change) -> Result<Decision, RegistryError> {
-        change.subject().map(check_subject).transpose()?;
+        if let Some(subject) = change.subject() {
+            check_subject(subject)?;
+        }
+
         let decision = match change {
             Change::Register(registration) => self.register(registration),
-            Change::Delete { subject, version, is_permanent } => self.delete(subject, *version, *is_permanent),
+            Change::Delete { subject, version, is_permanent } => {
+                let deletion = if *is_permanent { Deletion::Permanent } else { Deletion::Soft };
+                self.delete(subject, *version, deletion)
+            }
             Change::Configure { subject, config } => self.configure(subject, *config),
-            Change::SetMode { subject, mode, is_forced } => self.set_mode(subject, *mode, *is_forced),
+            Change::SetMode { subject, mode, is_forced } => {
+                if *mode == Some(Mode::Import) && !is_forced {
+                    self.check_import_may_begin(subject)?;
+                }
+                Ok(self.set_mode(subject, *mode))
+            }
             Change::Restore(old) => self.restore(old),
             Change::SkipIds => Ok(self.skip_ids()),
         }?;
+
+        // A lost record may have given out an id. Going on could give that id to a second schema.
         match &self.damage {
-            Some(damage) if !decision.records.is_empty() => Err(Code::NotPermitted.because(damage)),
+            Some(damage) if !decision.records.is_empty() => Err(Code::Damaged.because(damage)),
             _ => Ok(decision),
         }
     }
@@ -224,9 +259,9 @@ impl Registry {
     }
 
     /// The versions of a subject, oldest first.
-    fn entries(&self, subject: &str, with_deleted: bool) -> impl DoubleEndedIterator<Item = Entry> + use<'_> {
+    fn entries(&self, subject: &str, deleted: Deleted) -> impl DoubleEndedIterator<Item = Entry> + use<'_> {
         let all = self.versions.range(SubjectVersion::new(subject, 0)..=SubjectVersion::new(subject, u32::MAX));
-        all.filter(move |(_, it)| with_deleted || !it.is_deleted).filter_map(|(at, _)| self.entry(at))
+        all.filter(move |(_, version)| deleted.shows(version.is_deleted)).filter_map(|(at, _)| self.entry(at))
     }
 
     fn uses_of(&self, id: i32) -> impl Iterator<Item = Entry> {
@@ -253,14 +288,16 @@ impl Change {
 }
 
 impl Decision {
-    fn of(facts: impl IntoIterator<Item = RecordContent>, outcome: Outcome) -> Self {
-        Self { records: facts.into_iter().map(|fact| fact.encode()).collect(), outcome, has_more: false }
+    fn of(contents: impl IntoIterator<Item = RecordContent>, outcome: Outcome) -> Self {
+        Self { records: contents.into_iter().map(|content| content.encode()).collect(), outcome, has_more: false }
     }
 }
 
 fn set<T>(table: &mut BTreeMap<Option<String>, T>, subject: Option<String>, value: Option<T>) {
-    table.remove(&subject);
-    table.extend(value.map(|value| (subject, value)));
+    match value {
+        Some(value) => table.insert(subject, value),
+        None => table.remove(&subject),
+    };
 }
 
 /// The ids that an index has for a hash or a guid.
@@ -273,7 +310,8 @@ fn check_subject(subject: &str) -> Result<(), RegistryError> {
         return Err(Code::BadSubject.because("this registry has no contexts: a subject cannot begin with `:.`"));
     }
     let is_valid = (1..=SCHEMA_SUBJECT_BYTES_MAX).contains(&subject.len()) && !subject.contains(char::is_control);
-    is_valid
-        .then_some(())
-        .ok_or_else(|| Code::BadSubject.because("a subject has 1 to 255 bytes, and no control character"))
+    if !is_valid {
+        return Err(Code::BadSubject.because("a subject has 1 to 255 bytes, and no control character"));
+    }
+    Ok(())
 }

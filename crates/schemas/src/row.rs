@@ -87,15 +87,20 @@ impl<'a> Cell<'a> {
     /// Turns the columns `a.b` and `a.c` into the object `a`. Names for which `is_field` holds keep their dots.
     pub(crate) fn nested(self, is_field: &dyn Fn(&str) -> bool) -> Result<Self, Mismatch> {
         let Self::Object(members) = self else { return Ok(self) };
-        let is_path = |it: &Member<'_>| it.name.bytes().any(|it| it == b'.') && !is_field(&it.name);
+        let is_path = |member: &Member<'_>| member.name.bytes().any(|byte| byte == b'.') && !is_field(&member.name);
         if !members.iter().any(is_path) {
             return Ok(Self::Object(members));
         }
-        let (mut flat, mut groups) = (Vec::with_capacity(members.len()), BTreeMap::<_, Vec<_>>::new());
+
+        let mut flat = Vec::with_capacity(members.len());
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
         for member in members {
-            let Some(dot) = member.name.bytes().position(|it| it == b'.').filter(|_| !is_field(&member.name)) else {
-                flat.push(member);
-                continue;
+            let dot = match member.name.bytes().position(|byte| byte == b'.') {
+                Some(dot) if !is_field(&member.name) => dot,
+                _ => {
+                    flat.push(member);
+                    continue;
+                }
             };
             if member.name.bytes().filter(|it| *it == b'.').count() > DEPTH_MAX {
                 return Err(Mismatch::too_deep());
@@ -106,6 +111,7 @@ impl<'a> Cell<'a> {
             };
             groups.entry(first).or_default().push(Member { name, cell: member.cell });
         }
+
         for (name, inner) in groups {
             flat.push(Member { name, cell: Self::Object(inner).nested(&|_| false)? });
         }
@@ -169,6 +175,14 @@ impl<'a> Cell<'a> {
     }
 }
 
+/// Whether a row of JSON may have a number as a string, such as `"12"`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QuotedNumbers {
+    Accepted,
+    /// Only `"NaN"` and the infinities may be strings, because JSON has no numbers for them.
+    Refused,
+}
+
 impl RowRules {
     pub(crate) fn flag(self, cell: &Cell<'_>) -> Result<bool, Mismatch> {
         match cell {
@@ -179,14 +193,17 @@ impl RowRules {
         }
     }
 
-    /// The text of a number, with a point as its decimal sign. With `takes_text`, it may be a JSON string.
-    pub(crate) fn digits<'a>(self, cell: &'a Cell<'_>, takes_text: bool) -> Result<Cow<'a, str>, Mismatch> {
+    /// The text of a number, with a point as its decimal sign.
+    pub(crate) fn digits<'a>(self, cell: &'a Cell<'_>, quoted: QuotedNumbers) -> Result<Cow<'a, str>, Mismatch> {
         let text = match cell {
             Cell::Number(digits) => return Ok(Cow::Borrowed(digits)),
             Cell::Text(text) if self.is_csv => text.trim_ascii(),
-            Cell::Text(text) if takes_text || is_special_float(text) => return Ok(Cow::Borrowed(text)),
+            Cell::Text(text) if quoted == QuotedNumbers::Accepted || is_special_float(text) => {
+                return Ok(Cow::Borrowed(text));
+            }
             _ => return Err(cell.is_not("a number")),
         };
+
         match text.bytes().find(|it| matches!(it, b'.' | b',')) {
             Some(sign) if Some(sign) != self.decimal_sign => {
                 Err(Mismatch::new("expected a number with the file's decimal sign: name it with the option `decimal`"))

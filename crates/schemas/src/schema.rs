@@ -5,7 +5,7 @@ use liftbridge_types::SchemaType;
 use crate::avro::Avro;
 use crate::budget::Budget;
 use crate::bundle::Bundle;
-use crate::comparison::Verdict;
+use crate::comparison::{Policy, Verdict};
 use crate::data_type::DataType;
 use crate::input::Input;
 use crate::json::JsonSchema;
@@ -61,10 +61,12 @@ impl Schema {
             SchemaType::Json => Language::Json(Box::new(JsonSchema::compile(text, &imports, &budget)?)),
             _ => Language::Avro(Avro::compile(text, &imports, &budget)?),
         };
-        let (is_costly, pattern_bytes) = match &language {
-            Language::Avro(avro) => (avro.is_costly(), 0),
-            Language::Protobuf(_) => (false, 0),
-            Language::Json(json) => (json.is_costly(), json.pattern_bytes),
+
+        let pattern_bytes = if let Language::Json(json) = &language { json.pattern_bytes } else { 0 };
+        let is_costly = match &language {
+            Language::Avro(avro) => avro.is_costly(),
+            Language::Protobuf(_) => false,
+            Language::Json(json) => json.is_costly(),
         };
         let is_costly_to_encode = is_costly
             || match &language {
@@ -90,7 +92,7 @@ impl Schema {
         }
     }
 
-    /// An estimate.
+    /// An estimate of the memory that the compiled schema takes.
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }
@@ -109,16 +111,15 @@ impl Schema {
         if let Language::Protobuf(file) = &self.language { Some(file.serialized()) } else { None }
     }
 
-    /// Whether it reads all values of `writer`. `is_lenient` lets a JSON Schema add properties to an open object.
-    /// The work is counted in `total`.
-    pub(crate) fn compare(&self, writer: &Self, is_lenient: bool, total: &Budget) -> Verdict {
+    /// Whether it reads all values of `writer`. The work is counted in `total`.
+    pub(crate) fn compare(&self, writer: &Self, policy: Policy, total: &Budget) -> Verdict {
         match (&self.language, &writer.language) {
             (Language::Avro(reader), Language::Avro(writer)) => reader.reads(writer, total),
             (Language::Protobuf(reader), Language::Protobuf(writer)) => {
                 total.count(self.compile_steps / 32);
                 Ok(reader.reads(writer))
             }
-            (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, is_lenient, total),
+            (Language::Json(reader), Language::Json(writer)) => reader.reads(writer, policy, total),
             _ => Ok(Err(Mismatch::expected(self.schema_type().name(), writer.schema_type().name()))),
         }
     }

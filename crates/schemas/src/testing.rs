@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use crate::budget::Budget;
-use crate::comparison::Verdict;
+use crate::comparison::{Policy, Verdict};
 use crate::language::Forms;
 use crate::{Bundle, InvalidSchema, Mismatch, RowRules, Schema};
 
@@ -20,7 +20,8 @@ pub(crate) const FITS: &str = "";
 
 impl Schema {
     pub(crate) fn reads(&self, writer: &Self, is_lenient: bool) -> Verdict {
-        self.compare(writer, is_lenient, &Budget::new(usize::MAX))
+        let policy = if is_lenient { Policy::Lenient } else { Policy::Strict };
+        self.compare(writer, policy, &Budget::new(usize::MAX))
     }
 }
 
@@ -134,7 +135,8 @@ pub(crate) fn damaged(good: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(edit, 1..3).prop_map(move |edits| {
         let mut bytes = good.clone();
         for (kind, at, from, byte) in edits {
-            let (at, similar) = (at.index(bytes.len().max(1)), *from.get(&good));
+            let at = at.index(bytes.len().max(1));
+            let similar = *from.get(&good);
             match kind {
                 _ if bytes.is_empty() => bytes.push(byte),
                 0 => bytes.truncate(at),

@@ -19,20 +19,38 @@ pub struct PartRule {
     pub(crate) check: SchemaCheck,
     /// The subject, cut where the name of the record belongs.
     pieces: Vec<String>,
-    /// `value` or `key`.
-    what: &'static str,
+    kind: PartKind,
+}
+
+/// The part of a message that a rule is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PartKind {
+    Value,
+    Key,
+}
+
+impl PartKind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Value => "value",
+            Self::Key => "key",
+        }
+    }
 }
 
 impl PartRule {
     /// The rule for values. `None` if they are not checked.
     pub fn of_values(stream: &str, settings: &PartSettings) -> Option<Self> {
+        if settings.check == SchemaCheck::Off {
+            return None;
+        }
         let pieces = settings.subject.split('@').map(|piece| piece.replace('%', stream)).collect();
-        (settings.check != SchemaCheck::Off).then_some(Self { check: settings.check, pieces, what: "value" })
+        Some(Self { check: settings.check, pieces, kind: PartKind::Value })
     }
 
     /// The same for keys.
     pub fn of_keys(stream: &str, settings: &PartSettings) -> Option<Self> {
-        Self::of_values(stream, settings).map(|rule| Self { what: "key", ..rule })
+        Self::of_values(stream, settings).map(|rule| Self { kind: PartKind::Key, ..rule })
     }
 
     /// Whether the check reads all bytes.
@@ -40,7 +58,8 @@ impl PartRule {
         self.check != SchemaCheck::Id
     }
 
-    pub(crate) fn subject(&self, record_name: &str) -> String {
+    /// The subject for a record with this full name. The name counts only if the rule [has it](Self::names_record).
+    pub fn subject(&self, record_name: &str) -> String {
         self.pieces.join(record_name)
     }
 
@@ -78,14 +97,21 @@ impl PartRule {
             Ok(result) => return Ok(result),
             Err(mismatch) => mismatch,
         };
+
         let subject = self.subject("");
         let is_protobuf = latest.compiled()?.schema_type() == SchemaType::Protobuf;
-        let newest = latest.version_in(&subject).filter(|_| is_protobuf).map_or(0, |it| it.version);
+        let newest = match latest.version_in(&subject) {
+            Some(at) if is_protobuf => at.version,
+            _ => 0,
+        };
         for version in (newest.saturating_sub(EARLIER_VERSIONS_MAX).max(1)..newest).rev() {
             let name = SchemaName::Version(SubjectVersion::new(&*subject, version));
             let found = answers.find(&name).ok_or(ValidateError::NeedsLookup(name))?.found;
-            let same_kind = |it: &&Arc<Schema>| it.schema_type() == SchemaType::Protobuf;
-            if let Some(result) = found.and_then(|it| attempt(it.id, it.schema.as_ref().ok().filter(same_kind)?).ok()) {
+            if let Some(found) = &found
+                && let Ok(schema) = &found.schema
+                && schema.schema_type() == SchemaType::Protobuf
+                && let Ok(result) = attempt(found.id, schema)
+            {
                 return Ok(result);
             }
         }
@@ -93,7 +119,7 @@ impl PartRule {
     }
 
     fn refusal(&self, mismatch: &Mismatch, found: &ResolvedSchema, subject: &str) -> ValidateError {
-        let before = if self.what == "key" { "the key: " } else { "" };
+        let before = if self.kind == PartKind::Key { "the key: " } else { "" };
         ValidateError::Mismatch(mismatch.under(format_args!("{before}{}", found.label(subject))))
     }
 }
@@ -103,7 +129,7 @@ impl PartRule {
 pub struct Validator {
     rule: Arc<PartRule>,
     last: Option<Accepted>,
-    /// Whether it leaves out the parts whose check can take long.
+    /// Whether it defers the parts whose check can take long.
     is_cheap_only: bool,
 }
 
@@ -117,7 +143,7 @@ pub enum Validation {
     Deferred,
 }
 
-/// A schema that the subject has.
+/// The schema of the last part. The subject is known to have it, so the next part that names it needs no lookup.
 #[derive(Debug)]
 struct Accepted {
     /// `None` for a part without an id.
@@ -148,24 +174,29 @@ impl Validator {
         }
         let Self { rule, last, is_cheap_only } = self;
         let framed = part.framed().ok_or_else(|| {
-            let flag = if rule.what == "key" { "--schema-key-check" } else { "--schema-check" };
-            part.unnamed(rule.what, &format!(": use a serializer, or `{flag} plain`"))
+            let flag = if rule.kind == PartKind::Key { "--schema-key-check" } else { "--schema-check" };
+            part.unnamed(rule.kind.name(), &format!(": use a serializer, or `{flag} plain`"))
         })?;
+
         let known = last.take().filter(|last| last.name.as_ref() == Some(&framed.name));
-        let (found, known_record) = match known {
-            Some(Accepted { found, record, .. }) => (found, Some(record)),
-            None => (ResolvedSchema::named(&framed.name, answers)?, None),
+        let known_record = known.as_ref().map(|known| known.record);
+        let found = match known {
+            Some(known) => known.found,
+            None => ResolvedSchema::named(&framed.name, answers)?,
         };
         let (record, data) = match &found.schema {
-            Ok(schema) => framed.open(schema).map_err(|it| rule.refusal(&it, &found, &rule.subject("")))?,
+            Ok(schema) => framed.open(schema).map_err(|mismatch| rule.refusal(&mismatch, &found, &rule.subject("")))?,
+            // The check `id` with a fixed subject also works for a schema that cannot be compiled here.
             Err(_) if !rule.reads_all() && !rule.names_record() => (RecordType(0), &[][..]),
             Err(_) => return found.compiled().map(|_| Validation::Passed),
         };
+
         let subject =
             |found: &ResolvedSchema| rule.subject(found.schema.as_ref().map_or("", |it| it.record_name(record)));
         if known_record != Some(record) {
             check_subject(&framed.name, &subject(&found), answers)?;
         }
+
         let Accepted { found, .. } = last.insert(Accepted { name: Some(framed.name), found, record });
         if !rule.reads_all() {
             return Ok(Validation::Passed);
@@ -174,7 +205,7 @@ impl Validator {
         if *is_cheap_only && schema.is_costly {
             return Ok(Validation::Deferred);
         }
-        schema.check(record, data).map_err(|it| rule.refusal(&it, found, &subject(found)))?;
+        schema.check(record, data).map_err(|mismatch| rule.refusal(&mismatch, found, &subject(found)))?;
         Ok(Validation::Passed)
     }
 
@@ -183,14 +214,16 @@ impl Validator {
             // Readers would decode it by that schema.
             return Err(ValidateError::Mismatch(format!(
                 "a header names a schema of the {}: use the check `full`",
-                self.rule.what
+                self.rule.kind.name()
             )));
         }
+
         let latest = self.last.take().map_or_else(|| self.rule.latest(answers), |last| Ok(last.found))?;
         let Accepted { found, .. } = self.last.insert(Accepted { name: None, found: latest, record: RecordType(0) });
         if self.is_cheap_only && found.compiled()?.is_costly {
             return Ok(Validation::Deferred);
         }
+
         let verdict = self.rule.with_versions(found, answers, |_, schema, record| schema.check(record, part.bytes));
         let verdict = verdict.map(|()| Validation::Passed);
         let Err(ValidateError::Mismatch(_)) = verdict else { return verdict };
@@ -207,6 +240,8 @@ impl Validator {
     }
 }
 
+/// Refuses a schema that is no version of the subject: its compatibility with the stream's other schemas was never
+/// checked. Only a fresh answer can refuse, because the client may just have registered it.
 fn check_subject(name: &SchemaName, subject: &str, answers: &dyn SchemaLookup) -> Result<(), ValidateError> {
     match answers.find(name) {
         Some(answer) if answer.found.as_ref().is_some_and(|found| found.version_in(subject).is_some()) => Ok(()),
@@ -230,7 +265,8 @@ mod tests {
     }
 
     fn answer(id: i32, language: SchemaType, text: &str, is_fresh: bool) -> LookupAnswer {
-        let (versions, schema) = (vec![SubjectVersion::new("s-value", 1)], Ok(Arc::new(schema(language, text))));
+        let versions = vec![SubjectVersion::new("s-value", 1)];
+        let schema = Ok(Arc::new(schema(language, text)));
         LookupAnswer {
             found: Some(Arc::new(ResolvedSchema { id, versions, deleted_in: Vec::new(), schema })),
             is_fresh,
@@ -244,7 +280,8 @@ mod tests {
 
     #[test]
     fn plain_refuses_only_by_a_fresh_latest_version() {
-        let (mut validator, part) = (Validator::new(rule("plain")), Part { bytes: b"1", header: None });
+        let mut validator = Validator::new(rule("plain"));
+        let part = Part { bytes: b"1", header: None };
         let old = |is_fresh| answer(1, SchemaType::Json, "{'type':'string'}", is_fresh);
         assert_eq!(
             validator.validate(part, &old(false)),
@@ -263,8 +300,8 @@ mod tests {
     fn a_cheap_only_validator_defers_a_schema_whose_items_take_no_bytes() {
         for (items, validation) in [("null", Some(Validation::Deferred)), ("int", None)] {
             let found = answer(1, SchemaType::Avro, &format!("{{'type':'array','items':'{items}'}}"), true);
-            let (mut validator, part) =
-                (Validator::cheap_only(rule("full")), Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None });
+            let mut validator = Validator::cheap_only(rule("full"));
+            let part = Part { bytes: &[0, 0, 0, 0, 1, 0, 9], header: None };
             assert_eq!(validator.validate(part, &found).ok(), validation);
             assert!(Validator::new(rule("full")).validate(part, &found).is_err());
         }

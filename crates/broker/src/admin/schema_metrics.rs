@@ -9,16 +9,9 @@ use crate::streams::CheckResult;
 
 const SCHEMAS: &str = "liftbridge_schemas";
 const CHECKS: &str = "liftbridge_schema_checks_total";
-const REGISTRY_SECONDS: &str = "liftbridge_schema_registry_seconds";
 
 /// The most streams that a scrape shows.
 const STREAMS_MAX: usize = 5000;
-
-/// Notes how long an outside registry has taken.
-pub(crate) fn time_registry(elapsed: std::time::Duration) {
-    metrics::describe_histogram!(REGISTRY_SECONDS, Unit::Seconds, "Requests to an outside registry of schemas.");
-    metrics::histogram!(REGISTRY_SECONDS).record(elapsed);
-}
 
 /// Shows the registry to the recorder of one scrape.
 pub(super) fn show_registry(node: &Node) {

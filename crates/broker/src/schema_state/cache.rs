@@ -29,8 +29,10 @@ pub(crate) struct CacheEntry {
     pub(crate) asked_at: Instant,
     /// When the last refresh has begun, which may have failed.
     pub(crate) refreshed_at: Instant,
+    /// The end of the copy that has given the answer.
     end: Offset,
-    used_as: u64,
+    /// The cache's `use_count` when the entry was last used.
+    last_use: u64,
 }
 
 impl CacheEntry {
@@ -42,10 +44,10 @@ impl CacheEntry {
 
 impl LookupCache {
     pub(crate) fn get(&mut self, name: &SchemaName) -> Option<&mut CacheEntry> {
-        let kept = self.answers.get_mut(name).filter(|kept| kept.end >= self.end)?;
+        let entry = self.answers.get_mut(name).filter(|entry| entry.end >= self.end)?;
         self.use_count += 1;
-        kept.used_as = self.use_count;
-        Some(kept)
+        entry.last_use = self.use_count;
+        Some(entry)
     }
 
     /// `end` is that of the copy which has given the answer.
@@ -57,9 +59,9 @@ impl LookupCache {
         end: Offset,
     ) {
         self.use_count += 1;
-        let kept = CacheEntry { found, asked_at, refreshed_at: asked_at, end, used_as: self.use_count };
-        self.bytes += kept.bytes();
-        self.bytes -= self.answers.insert(name, kept).map_or(0, |before| before.bytes());
+        let entry = CacheEntry { found, asked_at, refreshed_at: asked_at, end, last_use: self.use_count };
+        self.bytes += entry.bytes();
+        self.bytes -= self.answers.insert(name, entry).map_or(0, |before| before.bytes());
         if self.bytes > BYTES_MAX {
             self.make_room();
         }
@@ -68,11 +70,11 @@ impl LookupCache {
     /// Answers without a schema go first, because any client can cause them.
     fn make_room(&mut self) {
         let mut all = Vec::from_iter(std::mem::take(&mut self.answers));
-        all.sort_by_key(|(_, kept)| {
-            std::cmp::Reverse((kept.used_as == self.use_count, kept.found.is_some(), kept.used_as))
+        all.sort_by_key(|(_, entry)| {
+            std::cmp::Reverse((entry.last_use == self.use_count, entry.found.is_some(), entry.last_use))
         });
         while self.bytes > BYTES_MAX / 4 * 3 && all.len() > 1 {
-            self.bytes -= all.pop().map_or(0, |(_, kept)| kept.bytes());
+            self.bytes -= all.pop().map_or(0, |(_, entry)| entry.bytes());
         }
         self.answers = BTreeMap::from_iter(all);
     }

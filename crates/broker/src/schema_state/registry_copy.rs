@@ -66,7 +66,7 @@ impl AppliedRecords {
         }
         if let bytes @ 1.. = cost_of(key, value) {
             let named = headers.iter().find(|header| header.name == OWNER_HEADER);
-            let owner = named.and_then(|it| Owner::parse(str::from_utf8(&it.value).ok()?));
+            let owner = named.and_then(|header| Owner::parse(str::from_utf8(&header.value).ok()?));
             self.holdings.add(owner.as_ref(), bytes);
             self.costs.insert(key.to_vec(), Cost { owner, bytes });
         }

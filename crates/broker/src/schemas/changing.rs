@@ -41,27 +41,25 @@ impl SchemaCalls<'_> {
     /// When it is refused. After [`Code::Late`] it may have been made.
     pub async fn change(self, request: Authorized<ChangeSchemas>) -> Result<Outcome, RegistryError> {
         let (owner, ChangeSchemas { change, .. }) = request.into_parts();
-        let (change, mut deadline) = (Arc::new(change), Instant::now() + TIMEOUT);
-        let late =
-            |why: &str| Code::Late.because(format_args!("the change was not confirmed in time: {why}. Repeat it"));
-        // Each serializer registers its schema when it starts. That needs no turn.
+        let change = Arc::new(change);
+        let mut deadline = Instant::now() + TIMEOUT;
+
+        // Each serializer registers its schema when it starts. That mostly changes nothing, and need not wait for a
+        // turn.
         let mut plan = self.plan(&change, None, owner.as_ref()).await?;
         if plan.decision.records.is_empty() {
             return Ok(plan.decision.outcome);
         }
-        if self.broker.agreed(SCHEMAS.name).is_some_and(|stream| stream.overrides.topic_configs.has_inflow()) {
-            return Err(Code::NotPermitted.because("the registry mirrors that of another cluster: change it there"));
-        }
+
         // This comes before the turn, which the change that skips the ids needs.
-        while !matches!(*change, Change::SkipIds) && self.node.has_to_skip_schema_ids() {
-            if Instant::now() >= deadline {
-                return Err(Code::Unavailable.because("the takeover of the registry has not ended: see `links status`"));
-            }
-            sleep(RETRY_PAUSE).await;
-        }
+        self.wait_until_writable(&change, deadline).await?;
         let mut turn = self.node.schemas.writing.claim(owner.as_ref());
         timeout_at(deadline, turn.resize(1)).await.map_err(|_| late(&turn.refuse().to_string()))?;
-        let (mut deleted, mut in_doubt, mut failure) = (Vec::new(), None, "`__schemas` does not answer".to_owned());
+
+        let mut deleted = Vec::new();
+        // The outcome of the last append, if that has failed and may have been stored all the same.
+        let mut in_doubt = None;
+        let mut failure = "`__schemas` does not answer".to_owned();
         while Instant::now() < deadline {
             // Other users wait for the turn, so this job must not wait behind the other jobs of its user.
             plan = match (self.plan(&change, Some(plan), None).await, in_doubt.take()) {
@@ -75,7 +73,9 @@ impl SchemaCalls<'_> {
             self.check_room(&change, records, owner.as_ref())?;
             match timeout_at(deadline, self.append(records, plan.end, owner.as_ref())).await {
                 Ok(Ok(())) if *has_more => {
-                    deleted.extend(if let Outcome::Deleted(versions) = outcome { &versions[..] } else { &[] });
+                    if let Outcome::Deleted(versions) = outcome {
+                        deleted.extend_from_slice(versions);
+                    }
                     deadline = Instant::now() + TIMEOUT;
                 }
                 Ok(Ok(())) => {
@@ -96,6 +96,21 @@ impl SchemaCalls<'_> {
         Err(late(&failure))
     }
 
+    /// Refuses a change of a mirror, and waits for a takeover to skip the ids that the old source may have given out.
+    /// In both cases two clusters could otherwise give one id to different schemas.
+    async fn wait_until_writable(self, change: &Change, deadline: Instant) -> Result<(), RegistryError> {
+        if self.broker.agreed(SCHEMAS.name).is_some_and(|stream| stream.overrides.topic_configs.has_inflow()) {
+            return Err(Code::Mirrored.because("the registry mirrors that of another cluster: change it there"));
+        }
+        while !matches!(change, Change::SkipIds) && self.node.has_to_skip_schema_ids() {
+            if Instant::now() >= deadline {
+                return Err(Code::Unavailable.because("the takeover of the registry has not ended: see `links status`"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// Decides on the present state, unless `before` was decided on it.
     async fn plan(
         self,
@@ -104,10 +119,14 @@ impl SchemaCalls<'_> {
         owner: Option<&Owner>,
     ) -> Result<Plan, RegistryError> {
         self.catch_up().await?;
-        let (registry, end) = {
+        let registry;
+        let end;
+        {
             let followed = self.node.schemas.copy.followed.lock();
-            (Arc::clone(&followed.registry), followed.end)
-        };
+            registry = Arc::clone(&followed.registry);
+            end = followed.end;
+        }
+
         if let Some(before) = before.filter(|before| before.end == end) {
             return Ok(before);
         }
@@ -115,25 +134,29 @@ impl SchemaCalls<'_> {
         self.compute(owner, move || Ok(Plan { decision: registry.decide(&change)?, end })).await
     }
 
+    /// Refuses records that exceed the memory for schemas, or the client's share. Deleting must always work, because it
+    /// is the way to free memory.
     fn check_room(self, change: &Change, records: &[Record], owner: Option<&Owner>) -> Result<(), RegistryError> {
         let followed = self.node.schemas.copy.followed.lock();
-        let (growth, share) = (followed.growth_by(records), followed.holdings.share(owner, self.config().bytes_max));
-        let share = if owner.is_some() { share.allows(growth) } else { share.used + growth <= share.size };
-        if growth == 0 || share || matches!(change, Change::Delete { .. }) {
+        let growth = followed.growth_by(records);
+        let share = followed.holdings.share(owner, self.config().bytes_max);
+        let fits = if owner.is_some() { share.allows(growth) } else { share.used + growth <= share.size };
+        if growth == 0 || fits || matches!(change, Change::Delete { .. }) {
             return Ok(());
         }
         drop(followed);
         self.node.shared_tables.refused(&MEMORY, owner);
-        Err(Code::NotPermitted
-            .because(format_args!("{} is full, or this client's share: {}", MEMORY.name, MEMORY.remedy)))
+        Err(Code::Full.because(format_args!("{} is full, or this client's share: {}", MEMORY.name, MEMORY.remedy)))
     }
 
+    /// Stores the records as one atomic batch at the offset `at`, and waits until they are committed.
     async fn append(self, records: &[Record], at: Offset, owner: Option<&Owner>) -> Result<(), PublishError> {
         let mut messages = records.iter().map(|record| AppliedRecords::message_of(record.clone(), owner));
         let Some(first) = messages.next() else { return Ok(()) };
         self.make_stream().await.map_err(|_| PublishError::StreamNotFound { stream: SCHEMAS.name.to_owned() })?;
         let request = Publish {
             rest: (messages.len() > 0).then(|| messages.collect()),
+            // Without this, two servers that decide at the same time could give one id to different schemas.
             expected_offset: kafka_offset(at),
             is_from_server: true,
             ..Publish::new(SCHEMAS.name.into(), 0, first, AckPolicy::All)
@@ -150,4 +173,8 @@ fn with_deleted(outcome: Outcome, mut earlier: Vec<u32>) -> Outcome {
     earlier.extend(versions);
     earlier.sort_unstable();
     Outcome::Deleted(earlier)
+}
+
+fn late(why: &str) -> RegistryError {
+    Code::Late.because(format_args!("the change was not confirmed in time: {why}. Repeat it"))
 }

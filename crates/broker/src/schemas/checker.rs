@@ -2,25 +2,23 @@
 //!
 //! A partition gets only what is [`Checked`], so no listener can miss the check. It comes before any other receiver.
 
+mod verdicts;
+
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::Content;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage};
-use liftbridge_schemas::{
-    Encoder, EncoderChoice, KEY_ID_HEADER, Part, PartRule, VALUE_ID_HEADER, ValidateError, Validation, Validator,
-};
+use liftbridge_schemas::{Encoder, EncoderChoice, PartRule, ValidateError, Validator};
 use liftbridge_types::Message;
 use tokio::time::Instant;
 
-use super::lookups::{Lookups, NAMES_MAX, TIMEOUT};
+use super::lookups::{Freshness, Lookups, TIMEOUT};
 use super::progress::{CheckProgress, PassBudget};
-use super::rights::{self, UsableSchemas};
+use super::rights;
 use crate::broker::{Broker, SchemaCalls};
 use crate::requests::StreamOutline;
-use crate::streams::{CheckResult, LocalStream, SchemaRules};
+use crate::streams::{LocalStream, SchemaRules};
 
 /// More bytes are checked in the compute pool.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -31,9 +29,6 @@ const INLINE_UNPACKED_BYTES_MAX: usize = 4 * INLINE_BYTES_MAX;
 /// The most bytes that one job checks without a look at the clock.
 const JOB_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The check of an empty message costs as much as that of so many bytes.
-const MESSAGE_COST_BYTES: usize = 8;
-
 /// How long the jobs of one request may take together, and how much longer for each of its bytes.
 const TIME_MAX: Duration = Duration::from_secs(10);
 const TIME_PER_BYTE: Duration = Duration::from_micros(2);
@@ -42,10 +37,6 @@ const TOO_COSTLY: &str = "the checks of this request take more than the limit of
 
 /// One job counts for at most this long, so that a pause of the machine refuses no message.
 const COUNTED_JOB_TIME_MAX: Duration = Duration::from_secs(2);
-/// The most messages of a batch that a refusal names.
-const REFUSALS_MAX: usize = 100;
-/// How often the log tells of counted or refused messages of one stream.
-const LOG_PAUSE: Duration = Duration::from_secs(60);
 
 /// Messages that their stream takes, as far as schemas go.
 #[derive(Debug)]
@@ -114,7 +105,9 @@ impl SchemaChecker {
     #[inline]
     pub(crate) fn of(broker: &Broker, stream: &LocalStream, client: Option<&Owner>) -> Option<Self> {
         let rules = stream.schemas.as_ref()?;
-        let lookups = Lookups::new(broker, client, rules.only_counts);
+        // A stream that only counts mismatches loses no message by an answer that is a moment old.
+        let freshness = if rules.only_counts { Freshness::Recent } else { Freshness::ThisRequest };
+        let lookups = Lookups::new(broker, client, freshness);
         Some(Self {
             denial: rights::denial(broker, rules, client),
             ..Self::with(rules, lookups, Validator::cheap_only)
@@ -149,7 +142,9 @@ impl SchemaChecker {
     /// turn at an outside registry, so one wrong publisher does not hold up the others.
     pub(crate) fn report_stalls_to(&mut self, is_stalled: &tokio::sync::watch::Sender<bool>) {
         self.lookups.is_stalled = Some(is_stalled.clone());
-        self.lookups.trusts_recent |= self.lookups.broker.schemas().is_outside();
+        if self.lookups.broker.schemas().is_outside() {
+            self.lookups.freshness = Freshness::Recent;
+        }
     }
 
     /// Whether a message that does not fit is stored.
@@ -172,10 +167,12 @@ impl SchemaChecker {
         choice: &EncoderChoice,
         age_max: Duration,
     ) -> Result<Option<Encoder>, PublishError> {
-        let (Some(rule), deadline) = (self.rules.value.clone(), Instant::now() + TIMEOUT) else { return Ok(None) };
+        let Some(rule) = self.rules.value.clone() else { return Ok(None) };
+        let deadline = Instant::now() + TIMEOUT;
         if choice.version.is_none() {
             self.lookups.refresh(choice.name(&rule), age_max, deadline).await;
         }
+
         loop {
             let made =
                 self.check_right().and_then(|()| Encoder::new(&rule, choice, &self.lookups.for_publisher(Some(&rule))));
@@ -214,7 +211,8 @@ impl SchemaChecker {
         if self.time_used > self.time_max { Err(TOO_COSTLY) } else { Ok(()) }
     }
 
-    /// Why the encoder may be outdated. A row that it cannot take must then get this, which clients repeat.
+    /// The error of a failed lookup, after which the encoder may be outdated. A row that does not fit may then be
+    /// right. So it must get this error, after which clients try again.
     pub fn lookup_failure(&self) -> Option<PublishError> {
         self.lookups.any_failure().map(|reason| PublishError::SchemaUnknown { reason: reason.to_owned() })
     }
@@ -225,7 +223,8 @@ impl SchemaChecker {
     /// What its publish would get.
     pub async fn dry_run(&mut self, message: &Message) -> Result<(), PublishError> {
         let message = message.clone();
-        let (bytes, deadline) = (message.payload_bytes(), Instant::now() + TIMEOUT);
+        let bytes = message.payload_bytes();
+        let deadline = Instant::now() + TIMEOUT;
         let ((), progress) = self
             .run(bytes, deadline, move |checker, progress| checker.check_message(progress, 0, (&message).into()))
             .await;
@@ -269,13 +268,16 @@ impl SchemaChecker {
             Err(NotPassed::Refused(refusal)) => return Err(refusal),
             Err(NotPassed::MustWait) => {}
         }
-        let (copy, deadline) = (request.clone(), deadline.unwrap_or_else(|| Instant::now() + TIMEOUT));
+
+        let copy = request.clone();
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + TIMEOUT);
         // The earlier messages of this checker were requests of their own.
         checker.time_max = checker.time_used + TIME_MAX;
         // Boxed, because every publish would carry the large future of this rare case.
         let running = checker
             .run(request.payload_bytes(), deadline, move |checker, progress| checker.check_messages(progress, &copy));
-        Ok(Box::pin(running).await.1.verdict(&request)?.for_request(request))
+        let ((), progress) = Box::pin(running).await;
+        Ok(progress.verdict(&request)?.for_request(request))
     }
 
     /// Checks a batch of so many bytes. `read` shows each of its messages to [`Self::check_message`].
@@ -286,7 +288,12 @@ impl SchemaChecker {
         refusal: impl FnOnce(Vec<RefusedMessage>) -> E,
     ) -> Result<Checked<T>, E> {
         let read = move |checker: &mut Self, progress: &mut CheckProgress| {
-            read(checker, progress).inspect_err(|_| *progress = CheckProgress::default())
+            let batch = read(checker, progress);
+            if batch.is_err() {
+                // The fault of the batch itself is the answer, so its messages are neither counted nor looked up.
+                *progress = CheckProgress::default();
+            }
+            batch
         };
         let (batch, progress) = self.run(bytes, Instant::now() + TIMEOUT, read).await;
         if progress.refused.is_empty() { batch.map(Checked) } else { Err(refusal(progress.refused)) }
@@ -296,8 +303,14 @@ impl SchemaChecker {
         [&self.rules.value, &self.rules.key].into_iter().flatten().any(|rule| rule.reads_all())
     }
 
+    /// Whether the check of so many bytes would hold up the runtime's thread, and belongs in the compute pool.
     fn is_slow(&self, bytes: usize) -> bool {
         bytes > INLINE_BYTES_MAX && self.reads_all() || self.is_costly
+    }
+
+    /// How much one job in the compute pool may check.
+    fn job_budget(&self) -> PassBudget {
+        if self.is_costly { PassBudget::Time(None) } else { PassBudget::Bytes(JOB_BYTES_MAX) }
     }
 
     /// Repeats `read` until it has reached the last message, and lacks no schema.
@@ -312,16 +325,15 @@ impl SchemaChecker {
         loop {
             let result;
             if self.is_slow(bytes) {
-                progress.begin_pass(match has_time {
-                    true if self.is_costly => PassBudget::Time(None),
-                    true => PassBudget::Bytes(JOB_BYTES_MAX),
-                    false => PassBudget::Bytes(0),
-                });
+                progress.begin_pass(if has_time { self.job_budget() } else { PassBudget::Bytes(0) });
+
+                // A job cannot borrow this checker, so it gets a copy.
                 let validator = if self.is_costly { Validator::new } else { Validator::cheap_only };
-                let mut twin =
+                let mut job_checker =
                     Self { denial: self.denial.clone(), ..Self::with(&self.rules, self.lookups.clone(), validator) };
                 let began = Instant::now();
-                (result, read, progress) = self.compute(move || (read(&mut twin, &mut progress), read, progress)).await;
+                (result, read, progress) =
+                    self.compute(move || (read(&mut job_checker, &mut progress), read, progress)).await;
                 // The deadline is only for the registry.
                 deadline += began.elapsed();
             } else {
@@ -348,130 +360,10 @@ impl SchemaChecker {
             self.lookups.look_up(std::mem::take(&mut progress).needs, deadline).await;
         }
     }
-
-    fn check_messages(&mut self, progress: &mut CheckProgress, request: &Publish) {
-        request.messages().zip(0..).for_each(|(message, index)| self.check_message(progress, index, message.into()));
-    }
-
-    /// Validates the message at this position of its request.
-    #[inline]
-    pub(crate) fn check_message(&mut self, progress: &mut CheckProgress, index: u32, content: Content<'_>) {
-        let bytes = MESSAGE_COST_BYTES + content.value().len() + content.key().map_or(0, <[u8]>::len);
-        if !progress.takes(index, bytes) {
-            return;
-        }
-        match self.validate(content) {
-            Ok(Validation::Passed) => progress.counts[CheckResult::Passed as usize] += 1,
-            Ok(Validation::Deferred) => {
-                self.is_costly = true;
-                progress.stopped_at = Some(index);
-            }
-            Err(ValidateError::Mismatch(reason))
-                if self.lookups.usable == UsableSchemas::All && !self.rules.only_counts =>
-            {
-                self.log_refusal(reason);
-                self.note_error(progress, index, ValidateError::Mismatch(self.refusal_for_publisher(content)));
-            }
-            Err(error) => self.note_error(progress, index, error),
-        }
-    }
-
-    /// Validates a message that does not fit again, so that its refusal tells nothing of a hidden schema.
-    #[cold]
-    fn refusal_for_publisher(&self, content: Content<'_>) -> String {
-        let mut limited = Self::with(&self.rules, self.lookups.clone(), Validator::new);
-        limited.lookups.usable = UsableSchemas::Readable;
-        match limited.validate(content) {
-            Err(ValidateError::Mismatch(reason)) => reason,
-            // The verdict is known. If the registry were asked again, its outage could let the message in.
-            Err(ValidateError::NeedsLookup(name)) => format!("the registry does not have {name}"),
-            Ok(_) => "the message does not fit its schema".to_owned(),
-        }
-    }
-
-    #[inline]
-    fn check_right(&self) -> Result<(), ValidateError> {
-        match &self.denial {
-            Some(reason) => Err(ValidateError::Mismatch(reason.clone())),
-            None => Ok(()),
-        }
-    }
-
-    #[inline]
-    fn validate(&mut self, content: Content<'_>) -> Result<Validation, ValidateError> {
-        self.check_right()?;
-        let part = |bytes, header: &str| Part { bytes, header: content.last_header(header.as_bytes()) };
-        if let Some((validator, key)) = self.key.as_mut().zip(content.key())
-            && validator.validate(part(key, KEY_ID_HEADER), &self.lookups.for_publisher(self.rules.key.as_deref()))?
-                == Validation::Deferred
-        {
-            return Ok(Validation::Deferred);
-        }
-        match self.value.as_mut().filter(|_| !content.is_tombstone()) {
-            Some(validator) => validator.validate(
-                part(content.value(), VALUE_ID_HEADER),
-                &self.lookups.for_publisher(self.rules.value.as_deref()),
-            ),
-            None => Ok(Validation::Passed),
-        }
-    }
-
-    #[cold]
-    fn note_error(&self, progress: &mut CheckProgress, index: u32, error: ValidateError) {
-        let accepts_outage = self.lookups.broker.schemas().config().accepts_unchecked;
-        let accepts = |name: &_| self.rules.only_counts || accepts_outage && self.lookups.is_outage(name);
-        let (result, refusal) = match error {
-            ValidateError::Mismatch(reason) if self.rules.only_counts => {
-                progress.counted.get_or_insert(reason);
-                (CheckResult::Counted, None)
-            }
-            ValidateError::Mismatch(reason) => (CheckResult::Refused, Some(PublishError::Schema { reason })),
-            ValidateError::NeedsLookup(name) => match self.lookups.failure(&name) {
-                Some(_) if accepts(&name) => (CheckResult::Unjudged, None),
-                Some(reason) => (CheckResult::Unavailable, Some(PublishError::SchemaUnknown { reason: reason.into() })),
-                None => return progress.needs.extend((progress.needs.len() < NAMES_MAX).then_some(name)),
-            },
-        };
-        progress.counts[result as usize] += 1;
-        let named = refusal.filter(|_| progress.refused.len() < REFUSALS_MAX);
-        progress.refused.extend(named.map(|refusal| RefusedMessage { index, refusal }));
-    }
-
-    fn count(&self, progress: &mut CheckProgress) {
-        if self.is_dry_run && progress.refused.is_empty() {
-            return;
-        }
-        let totals = &self.rules.counts;
-        for (total, count) in totals.results.iter().zip(progress.counts).filter(|(_, count)| *count > 0) {
-            total.fetch_add(count, Ordering::Relaxed);
-        }
-        let stream = &self.rules.stream;
-        if let Some(reason) = progress.counted.take().filter(|_| self.may_log()) {
-            tracing::warn!(%stream, "a message is stored although it does not fit: {reason}");
-        }
-        if let Some(first) = progress.refused.first().filter(|_| self.logs_refusals) {
-            self.log_refusal(&first.refusal);
-        }
-    }
-
-    fn log_refusal(&self, reason: impl std::fmt::Display) {
-        if self.may_log() {
-            tracing::warn!(stream = %self.rules.stream, "a message from the stream's subject is not stored: {reason}");
-        }
-    }
-
-    /// True once in each [`LOG_PAUSE`].
-    fn may_log(&self) -> bool {
-        let mut logged_at = self.rules.counts.logged_at.lock();
-        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE);
-        if is_due {
-            *logged_at = Some(Instant::now());
-        }
-        is_due
-    }
 }
 
 impl CheckProgress {
+    /// The first refusal. In an atomic batch, a mismatch also names the position of its message.
     fn verdict(self, request: &Publish) -> Result<Checked<()>, PublishError> {
         match self.refused.into_iter().next() {
             None => Ok(Checked(())),

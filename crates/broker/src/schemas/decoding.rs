@@ -11,7 +11,7 @@ use liftbridge_schemas::{Decoded, Decoder, LookupAnswer, Part, SchemaLookup, VAL
 use liftbridge_types::SchemaName;
 use tokio::time::Instant;
 
-use super::lookups::{Lookups, NAMES_MAX, TIMEOUT};
+use super::lookups::{Freshness, Lookups, NAMES_MAX, TIMEOUT};
 use crate::broker::SchemaCalls;
 
 /// The schemas of some messages.
@@ -37,11 +37,12 @@ impl SchemaCalls<'_> {
         let rule = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.as_ref()?.value.clone());
         let mut decoding = Decoding {
             decoder: Decoder::new(rule),
-            lookups: Lookups::new(self.broker, request.owner(), false),
+            lookups: Lookups::new(self.broker, request.owner(), Freshness::ThisRequest),
             message_count: records.len(),
             needs: BTreeSet::new(),
             may_read: Arc::new(may_read),
         };
+
         let mut time_left = TIMEOUT;
         loop {
             let records = Arc::clone(records);
@@ -63,7 +64,9 @@ impl Decoding {
         for (index, record) in records.iter().enumerate().take(self.message_count) {
             let value = value_of(record);
             // The server may drop its answer before the message is decoded.
-            value.schema_name().into_iter().for_each(|name| self.lookups.keep(name));
+            if let Some(name) = value.schema_name() {
+                self.lookups.keep(name);
+            }
             if let Err(ValidateError::NeedsLookup(name)) = self.decoder.prepare(value, &self.lookups)
                 && self.lookups.failure(&name).is_none()
                 && self.needs.len() < NAMES_MAX
@@ -91,11 +94,12 @@ impl Decoding {
     /// The JSON of one of the messages, or why there is none. `None` for a tombstone. Call it only in a job of the
     /// [compute pool](crate::Broker::compute): a few bytes can stand for megabytes.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
-        let (value, headers) = (value_of(record), record.headers.iter().map(|it| (&it.name[..], &it.value[..])));
+        let value = value_of(record);
+        let headers = record.headers.iter().map(|it| (&it.name[..], &it.value[..]));
         if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
             return None;
         }
-        Some(self.decoder.decode(value, self).map_err(|stop| match stop {
+        Some(self.decoder.decode(value, self).map_err(|error| match error {
             ValidateError::Mismatch(reason) => reason,
             ValidateError::NeedsLookup(name) => {
                 self.lookups.failure(&name).unwrap_or("the registry has changed: read again").to_owned()

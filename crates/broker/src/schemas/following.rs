@@ -41,11 +41,12 @@ impl SchemaCalls<'_> {
     /// Returns when the copy has all that was committed before this call. Requests share the read.
     pub(super) async fn catch_up(self) -> Result<(), RegistryError> {
         self.check_internal()?;
-        let (end, mut failure) = (Instant::now() + TIMEOUT, "its leader does not answer".to_owned());
-        while let Ok(tried) = timeout_at(end, self.next_round()).await {
+        let deadline = Instant::now() + TIMEOUT;
+        let mut failure = "its leader does not answer".to_owned();
+        while let Ok(tried) = timeout_at(deadline, self.next_round()).await {
             let Err(reason) = tried else { return self.check_internal() };
             failure = reason;
-            if Instant::now() + RETRY_PAUSE >= end {
+            if Instant::now() + RETRY_PAUSE >= deadline {
                 break;
             }
             sleep(RETRY_PAUSE).await;
@@ -53,6 +54,7 @@ impl SchemaCalls<'_> {
         Err(Code::Unavailable.because(format_args!("`__schemas` cannot be read: {failure}")))
     }
 
+    /// Waits for a round of reads that begins after this call. One that is running may miss the latest change.
     async fn next_round(self) -> Result<(), String> {
         if self.broker.agreed(SCHEMAS.name).is_none() {
             if self.node.member.has_opened() && self.node.member.raft_status.borrow().alone {
@@ -62,7 +64,8 @@ impl SchemaCalls<'_> {
             self.make_stream().await?;
         }
         let copy = &self.node.schemas.copy;
-        let (before, mut ended) = (copy.begun.load(Ordering::SeqCst), copy.ended.subscribe());
+        let before = copy.begun.load(Ordering::SeqCst);
+        let mut ended = copy.ended.subscribe();
         copy.is_wanted.notify_one();
         let round = ended.wait_for(|round| round.number > before).await.map_err(|error| error.to_string())?;
         round.failure.clone().map_or(Ok(()), Err)
@@ -77,21 +80,30 @@ impl SchemaCalls<'_> {
         copy.ended.send_replace(ReadRound { number, failure });
     }
 
+    /// Gives the committed records from `next` on to `take`.
     async fn read_to_end(self, mut next: Offset, mut take: impl FnMut(&Fetched)) -> Result<(), String> {
-        let stream = self.broker.agreed(SCHEMAS.name).filter(|_| self.check_internal().is_ok());
-        let (stream, mut end) = (stream.ok_or("it does not exist")?, None);
+        let stream = match self.broker.agreed(SCHEMAS.name) {
+            Some(stream) if self.check_internal().is_ok() => stream,
+            _ => return Err("it does not exist".to_owned()),
+        };
+
+        // The first answer sets the end, so that later changes cannot prolong the read.
+        let mut end = None;
         while end.is_none_or(|end| next < end) {
-            let (start, partition) =
-                (StartPosition::Offset(liftbridge_commitlog::kafka_offset(next)), PartitionId::default());
-            let (isolation, goal) = (Isolation::ReadUncommitted, FetchGoal::Records);
+            let start = StartPosition::Offset(liftbridge_commitlog::kafka_offset(next));
+            let partition = PartitionId::default();
+            let isolation = Isolation::ReadUncommitted;
+            let goal = FetchGoal::Records;
             let fetch = Fetch { stream: stream.name.clone(), stream_id: stream.id, partition, start, isolation, goal };
             let fetched = timeout(FETCH_TIMEOUT, self.broker.reading().fetch(Authorized::internal(fetch))).await;
             let fetched = fetched.map_err(|_| "its leader does not answer")?.map_err(|error| error.to_string())?;
             take(&fetched);
-            if fetched.next == next && next < *end.get_or_insert(fetched.high_watermark) {
+
+            let target = *end.get_or_insert(fetched.high_watermark);
+            if fetched.next == next && next < target {
                 return Err("its records are on their way from the archive".to_owned());
             }
-            (next, end) = (fetched.next, end.or(Some(fetched.high_watermark)));
+            next = fetched.next;
         }
         Ok(())
     }
@@ -99,8 +111,10 @@ impl SchemaCalls<'_> {
     fn take_in(self, fetched: &Fetched) {
         let mut followed = self.node.schemas.copy.followed.lock();
         followed.take_in(fetched);
-        let mut known = self.node.schemas.cache.lock();
-        known.end = known.end.max(followed.end);
+
+        // This outdates the cached answers. Otherwise a deleted version would go on passing checks.
+        let mut cache = self.node.schemas.cache.lock();
+        cache.end = cache.end.max(followed.end);
     }
 
     /// Looks whether troubles have begun or ended.
@@ -121,11 +135,13 @@ impl SchemaCalls<'_> {
             *state.outage.lock() = answer.err();
         }
         if !matches!(state.config.source, RegistrySource::Internal) {
-            let (member, own) = (&self.node.member, state.config.source.name());
+            let member = &self.node.member;
+            let own = state.config.source.name();
             let ids = Vec::from_iter(member.metadata.state().brokers().iter().map(|(id, _)| id.clone()));
             let question = AskReport { topic: ReportTopic::Server, index: LogIndex::default() };
             let reports = join_all(ids.iter().map(|id| member.ask(id, question.clone()))).await;
-            let mut sources = ids.iter().zip(reports).filter_map(|(id, it)| Some((id, it.ok()??.schema_registry)));
+            let mut sources =
+                ids.iter().zip(reports).filter_map(|(id, report)| Some((id, report.ok()??.schema_registry)));
             let other = sources.find(|(_, source)| !source.is_empty() && source != own);
             *state.disagreement.lock() =
                 other.map(|(id, source)| format!("`schemas.registry` is `{own}` here, and `{source}` on `{id}`"));
@@ -135,11 +151,15 @@ impl SchemaCalls<'_> {
 
 impl AppliedRecords {
     fn take_in(&mut self, Fetched { start, records, next, is_damaged, .. }: &Fetched) {
+        // Records are unreadable, or the log no longer has some that this copy has seen. Their ids could be given
+        // twice.
         if *is_damaged || *start < self.end {
-            let (first, end) = if *is_damaged { (start, *next) } else { (start, self.end) };
-            Arc::make_mut(&mut self.registry).on_damage(&format!("offsets {first} to {end} are lost"));
+            let end = if *is_damaged { *next } else { self.end };
+            Arc::make_mut(&mut self.registry).on_damage(&format!("offsets {start} to {end} are lost"));
         }
-        records.iter().for_each(|record| self.apply(record));
+        for record in records {
+            self.apply(record);
+        }
         self.end = *next;
     }
 }
@@ -147,7 +167,8 @@ impl AppliedRecords {
 /// Keeps the copy, until the node is dropped.
 pub(crate) async fn follow_schemas(node: Weak<Node>) {
     let Some(strong) = node.upgrade() else { return };
-    let (is_wanted, watched) = (Arc::clone(&strong.schemas.copy.is_wanted), Weak::clone(&node));
+    let is_wanted = Arc::clone(&strong.schemas.copy.is_wanted);
+    let watched = Weak::clone(&node);
     strong.shared_tables.watch(&MEMORY, move || {
         let table_use =
             |node: Arc<Node>| node.schemas.copy.followed.lock().holdings.table_use(node.schemas.config.bytes_max);
@@ -159,6 +180,7 @@ pub(crate) async fn follow_schemas(node: Weak<Node>) {
             broker.schemas().review().await;
         }
     };
+
     let rounds = async {
         loop {
             let _ = timeout(TICK, is_wanted.notified()).await;

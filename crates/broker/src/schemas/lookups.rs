@@ -24,26 +24,36 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) const NAMES_MAX: usize = 64;
 const ANSWERS_MAX: usize = 1024;
 
+/// Which answers are new enough to find that a message does not fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// Only those that this request has waited for. A cached one may lack a schema that was just registered.
+    ThisRequest,
+    /// Also cached ones that are younger than [`ASK_INTERVAL`].
+    Recent,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Lookups {
     pub(super) broker: Broker,
     /// The client of the request. `None` for the server's own.
     pub(super) owner: Option<Owner>,
     pub(super) usable: UsableSchemas,
+    /// The answers that this request holds. Unlike those in the server's cache, they are not dropped meanwhile.
     own: BTreeMap<SchemaName, Result<LookupAnswer, RegistryError>>,
-    /// Whether an answer of the last second counts as fresh.
-    pub(super) trusts_recent: bool,
+    pub(super) freshness: Freshness,
+    /// Set while a lookup has taken longer than [`STALL_TIME`].
     pub(super) is_stalled: Option<watch::Sender<bool>>,
 }
 
 impl Lookups {
-    pub(super) fn new(broker: &Broker, owner: Option<&Owner>, trusts_recent: bool) -> Self {
+    pub(super) fn new(broker: &Broker, owner: Option<&Owner>, freshness: Freshness) -> Self {
         Self {
             broker: broker.clone(),
             owner: owner.cloned(),
             usable: UsableSchemas::Readable,
             own: BTreeMap::new(),
-            trusts_recent,
+            freshness,
             is_stalled: None,
         }
     }
@@ -80,11 +90,14 @@ impl Lookups {
         ForPublisher { lookups: self, rule }
     }
 
-    /// Holds the schema that the server has for this name.
+    /// Holds the cached schema with this name until the request ends, even if the cache drops it.
     pub(super) fn keep(&mut self, name: SchemaName) {
-        if !self.own.contains_key(&name) && self.own.len() < ANSWERS_MAX {
-            let answer = self.find(&name).filter(|answer| answer.found.is_some());
-            self.own.extend(answer.map(|answer| (name, Ok(answer))));
+        if !self.own.contains_key(&name)
+            && self.own.len() < ANSWERS_MAX
+            && let Some(answer) = self.find(&name)
+            && answer.found.is_some()
+        {
+            self.own.insert(name, Ok(answer));
         }
     }
 
@@ -93,12 +106,16 @@ impl Lookups {
         self.own.values().find_map(|answer| answer.as_ref().err().map(|error| error.text.as_str()))
     }
 
-    /// Asks again, unless this request has done so, or the server's answer is younger.
+    /// Asks the registry again, unless this request has done so, or the cached answer is younger than `age_max`.
     pub(super) async fn refresh(&mut self, name: SchemaName, age_max: Duration, deadline: Instant) {
         // The first answer about a name may be the one that is at hand. It serves if the registry then fails.
         for _ in 0..2 {
-            let age = self.broker.node.schemas.cache.lock().get(&name).map(|kept| kept.asked_at.elapsed());
-            let was_asked = self.own.get(&name).is_some_and(|own| !own.as_ref().is_ok_and(|answer| !answer.is_fresh));
+            let age = self.broker.node.schemas.cache.lock().get(&name).map(|entry| entry.asked_at.elapsed());
+            let was_asked = match self.own.get(&name) {
+                Some(Ok(answer)) => answer.is_fresh,
+                Some(Err(_)) => true,
+                None => false,
+            };
             if was_asked || age.is_some_and(|age| age < age_max) {
                 return;
             }
@@ -112,23 +129,29 @@ impl Lookups {
         if self.any_failure().is_none() && !self.broker.schemas().is_outside() {
             deadline = deadline.max(Instant::now() + STALL_TIME);
         }
+
         let ask = async |name: SchemaName| {
             let needs_fresh = self.find(&name).is_some();
-            let question = LookupRequest { name: name.clone(), needs_fresh, owner: self.owner.clone(), deadline };
-            (name, self.broker.schemas().answer(question).await)
+            let request = LookupRequest { name: name.clone(), needs_fresh, owner: self.owner.clone(), deadline };
+            (name, self.broker.schemas().answer(request).await)
         };
-        let tell = |is_stalled| self.is_stalled.iter().for_each(|sender| _ = sender.send_replace(is_stalled));
+        let set_stalled = |is_stalled| {
+            if let Some(sender) = &self.is_stalled {
+                sender.send_replace(is_stalled);
+            }
+        };
+
         let answers = {
             let mut asking = std::pin::pin!(join_all(names.into_iter().map(ask)));
             match timeout(STALL_TIME, &mut asking).await {
                 Ok(answers) => answers,
                 Err(_) => {
-                    tell(true);
+                    set_stalled(true);
                     asking.await
                 }
             }
         };
-        tell(false);
+        set_stalled(false);
         self.own.extend(answers);
     }
 }
@@ -138,19 +161,21 @@ impl SchemaLookup for Lookups {
         if let Some(Ok(answer)) = self.own.get(name) {
             return Some(answer.clone());
         }
-        let mut known = self.broker.node.schemas.cache.lock();
-        let kept = known.get(name)?;
+        let mut cache = self.broker.node.schemas.cache.lock();
+        let entry = cache.get(name)?;
+
+        // An outside registry does not tell of its changes, so an old answer is refreshed in the background.
         let interval = if matches!(name, SchemaName::Latest(_)) { ASK_INTERVAL } else { REFRESH_INTERVAL };
-        if self.broker.schemas().is_outside() && kept.refreshed_at.elapsed() >= interval {
-            kept.refreshed_at = Instant::now();
+        if self.broker.schemas().is_outside() && entry.refreshed_at.elapsed() >= interval {
+            entry.refreshed_at = Instant::now();
             let broker = self.broker.clone();
             let deadline = Instant::now() + TIMEOUT;
-            let question = LookupRequest { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
-            self.broker.node.runtime.spawn(async move { broker.schemas().answer(question).await });
+            let request = LookupRequest { name: name.clone(), needs_fresh: true, owner: self.owner.clone(), deadline };
+            self.broker.node.runtime.spawn(async move { broker.schemas().answer(request).await });
         }
         Some(LookupAnswer {
-            found: kept.found.clone(),
-            is_fresh: self.trusts_recent && kept.asked_at.elapsed() < ASK_INTERVAL,
+            found: entry.found.clone(),
+            is_fresh: self.freshness == Freshness::Recent && entry.asked_at.elapsed() < ASK_INTERVAL,
         })
     }
 }
@@ -166,8 +191,9 @@ impl SchemaLookup for ForPublisher<'_> {
         // A subject with `@` is chosen by the publisher, who would learn its schemas from refusals and from stored
         // defaults. `SchemaChecker::of` asks for the right to a fixed one.
         let needs_right = rule.is_some_and(PartRule::names_record) && lookups.usable == UsableSchemas::Readable;
-        let Some(client) = lookups.owner.as_ref().and_then(Owner::identity).filter(|_| needs_right) else {
-            return lookups.find(name);
+        let client = match lookups.owner.as_ref().and_then(Owner::identity) {
+            Some(client) if needs_right => client,
+            _ => return lookups.find(name),
         };
         let gate = lookups.broker.node.access.follower();
         lookups.find_readable(name, |subject| gate.as_ref().is_some_and(|gate| gate.may_read_subject(client, subject)))

@@ -51,7 +51,11 @@ impl CheckProgress {
         }
         let fits = match &mut self.budget {
             PassBudget::All => true,
-            PassBudget::Bytes(left) => left.checked_sub(bytes).map(|rest| *left = rest).is_some(),
+            PassBudget::Bytes(left) if bytes <= *left => {
+                *left -= bytes;
+                true
+            }
+            PassBudget::Bytes(_) => false,
             PassBudget::Time(Some(slice)) => !slice.is_over(),
             PassBudget::Time(slice @ None) => {
                 *slice = Some(TimeSlice::begin());
@@ -64,7 +68,7 @@ impl CheckProgress {
         fits
     }
 
-    /// One refusal refuses the whole request.
+    /// Whether no lookup can change the verdict: no schema is missing, or a refusal has failed the whole request.
     pub(super) fn is_final(&self) -> bool {
         self.needs.is_empty() || !self.refused.is_empty()
     }

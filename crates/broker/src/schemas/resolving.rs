@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_schemas::{Bundle, Code, LookupAnswer, RegistryError, ResolvedSchema, Schema, View};
+use liftbridge_schemas::{Bundle, Code, Deleted, LookupAnswer, RegistryError, ResolvedSchema, Schema, View};
 use liftbridge_types::{Offset, RegisteredSchema, SchemaDefinition, SchemaName};
+use metrics::Unit;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::admin::time_registry;
 use crate::broker::{Broker, SchemaCalls};
 use crate::schema_state::{Attempt, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState};
 
@@ -19,6 +19,8 @@ pub(super) const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most subjects of one page.
 const LISTED_MAX: usize = 200;
+
+const REGISTRY_SECONDS: &str = "liftbridge_schema_registry_seconds";
 
 /// The versions of one subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,11 +36,25 @@ pub struct SubjectVersions {
 /// What a check wants to know of the registry.
 pub(super) struct LookupRequest {
     pub(super) name: SchemaName,
-    /// Whether a schema that is at hand is not enough.
+    /// Whether the registry must be asked although the server has an earlier answer.
     pub(super) needs_fresh: bool,
     pub(super) owner: Option<Owner>,
-    /// It is only for the registry. If it ended the wait for a thread, a busy user could pass that off as an outage.
+    /// Ends the wait for the registry, but not the wait for a thread. Otherwise a user who keeps the compute pool busy
+    /// could fake an outage, during which messages may be stored unchecked.
     pub(super) deadline: Instant,
+}
+
+/// This server's copy of the registry at one moment, with all subjects.
+struct Snapshot {
+    view: View,
+    end: Offset,
+    is_loaded: bool,
+}
+
+/// Records how long a request to an outside registry has taken.
+fn time_registry(elapsed: Duration) {
+    metrics::describe_histogram!(REGISTRY_SECONDS, Unit::Seconds, "Requests to an outside registry of schemas.");
+    metrics::histogram!(REGISTRY_SECONDS).record(elapsed);
 }
 
 fn late() -> RegistryError {
@@ -85,6 +101,7 @@ impl<'a> SchemaCalls<'a> {
             let after = after.to_owned();
             return self.compute(request.owner(), move || Ok(subjects_after(&view, &after))).await;
         };
+
         let describe = async |subject: String| {
             let versions = self.request(request.owner(), outside.versions(&subject, false)).await?;
             let mut deleted_versions = self.request(request.owner(), outside.versions(&subject, true)).await?;
@@ -106,6 +123,7 @@ impl<'a> SchemaCalls<'a> {
         self.request(owner, self.outside().ok_or("there is no outside registry")?.schema(name)).await
     }
 
+    /// Makes one request to the outside registry when it is the user's turn, and notes whether it has failed.
     async fn request<T>(self, owner: Option<&Owner>, request: BoxFuture<'_, Result<T, String>>) -> Result<T, String> {
         let mut turn = self.node.schemas.requests.claim(owner);
         turn.resize(1).await;
@@ -119,16 +137,16 @@ impl<'a> SchemaCalls<'a> {
         answer
     }
 
-    /// The answer for a check. The error is [`Code::NotPermitted`] if the client is over a limit.
-    pub(super) async fn answer(self, question: LookupRequest) -> Result<LookupAnswer, RegistryError> {
+    /// The answer for a check. The error is [`Code::OverLimit`] if the client is over a limit.
+    pub(super) async fn answer(self, request: LookupRequest) -> Result<LookupAnswer, RegistryError> {
         if !self.is_outside() {
-            return self.own_answer(question).await;
+            return self.own_answer(request).await;
         }
         let broker = Broker::of(Arc::clone(self.node));
-        let last = self.last_attempt(&question)?;
-        let deadline = question.deadline;
+        let last = self.last_attempt(&request)?;
+        let deadline = request.deadline;
         // A task, because other requests wait for its turns, and its caller may not be polled.
-        let asking = tokio::spawn(async move { broker.schemas().outside_answer(question, last).await });
+        let asking = tokio::spawn(async move { broker.schemas().outside_answer(request, last).await });
         let answer = timeout_at(deadline, asking).await.map_err(|_| late())?;
         answer.unwrap_or_else(|error| Err(error.to_string())).map_err(|reason| Code::Unavailable.because(reason))
     }
@@ -138,20 +156,21 @@ impl<'a> SchemaCalls<'a> {
         LookupRequest { name, needs_fresh, owner, deadline }: LookupRequest,
     ) -> Result<LookupAnswer, RegistryError> {
         self.check_internal()?;
-        let at_hand = || {
-            let followed = self.node.schemas.copy.followed.lock();
-            (View::new(Arc::clone(&followed.registry), |_| true), followed.end, followed.is_loaded)
-        };
-        let (asked_at, (view, _, is_loaded)) = (Instant::now(), at_hand());
+
+        // The copy may lack a schema that was just registered at another server, so "not found" needs a fresh read.
+        let asked_at = Instant::now();
+        let Snapshot { view, is_loaded, .. } = self.node.schemas.snapshot();
         let is_fresh = needs_fresh || !is_loaded || view.schema(&name).is_err();
         if is_fresh {
             timeout_at(deadline, self.catch_up()).await.map_err(|_| late())??;
         }
-        let (view, end, _) = at_hand();
+
+        let Snapshot { view, end, .. } = self.node.schemas.snapshot();
         // Holding a compiled schema makes sure that it need not be compiled again on this thread.
         let compiled = view.schema(&name).map(|stored| self.node.schemas.compiled.lock().get(stored.id));
         let node = Arc::clone(self.node);
         let compiler = owner.clone();
+
         // The job itself keeps the answer. So a client that has timed out finds it at its next try.
         let find = move || {
             let found = node.schemas.find_in(&view, &name, compiler.as_ref())?;
@@ -164,6 +183,8 @@ impl<'a> SchemaCalls<'a> {
         }
     }
 
+    /// The entry through which all requests for one name share their calls to an outside registry. A new name takes a
+    /// permit, so that messages with made-up ids cannot flood that registry.
     fn last_attempt(self, LookupRequest { name, owner, .. }: &LookupRequest) -> Result<LastAttempt, RegistryError> {
         let mut lookups = self.node.schemas.lookups.lock();
         let is_recent = |last: &Option<Attempt>| last.as_ref().is_some_and(|it| it.began.elapsed() < ASK_INTERVAL);
@@ -173,15 +194,17 @@ impl<'a> SchemaCalls<'a> {
         if let Some(lookup) = lookups.get(name) {
             return Ok(Arc::clone(&lookup.last));
         }
-        let mut place = self.node.schemas.lookup_permits.claim(owner.as_ref());
-        if !place.try_resize(1) {
-            return Err(Code::NotPermitted.because(place.refuse()));
+
+        let mut permit = self.node.schemas.lookup_permits.claim(owner.as_ref());
+        if !permit.try_resize(1) {
+            return Err(Code::OverLimit.because(permit.refuse()));
         }
         let last = LastAttempt::default();
-        lookups.insert(name.clone(), Lookup { last: Arc::clone(&last), _permit: place });
+        lookups.insert(name.clone(), Lookup { last: Arc::clone(&last), _permit: permit });
         Ok(last)
     }
 
+    /// Uses the last attempt if it is new enough, or else asks when [`ASK_INTERVAL`] has passed since.
     async fn outside_answer(
         self,
         LookupRequest { name, needs_fresh, owner, .. }: LookupRequest,
@@ -197,6 +220,7 @@ impl<'a> SchemaCalls<'a> {
             Some(Attempt { began, .. }) => sleep_until(began + ASK_INTERVAL).await,
             None => {}
         }
+
         let began = Instant::now();
         let result = self.load_outside(&name, owner).await;
         if let Ok(found) = &result {
@@ -207,15 +231,17 @@ impl<'a> SchemaCalls<'a> {
         result.map(|found| LookupAnswer { found, is_fresh: true })
     }
 
+    /// Fetches a schema and its references from the outside registry, and compiles it.
     async fn load_outside(
         self,
         name: &SchemaName,
         owner: Option<Owner>,
     ) -> Result<Option<Arc<ResolvedSchema>>, String> {
         let Some(registered) = self.ask_outside(name, owner.as_ref()).await? else { return Ok(None) };
-        let is_compiled = self.node.schemas.compiled.lock().get(registered.id);
+        let compiled = self.node.schemas.compiled.lock().get(registered.id);
         let mut bundle = Ok(Bundle::new(registered.definition.clone()));
-        while let Some(open) = bundle.as_mut().ok().filter(|_| is_compiled.is_none())
+        while compiled.is_none()
+            && let Ok(open) = &mut bundle
             && let Some(target) = open.missing()
         {
             let found = self.ask_outside(&SchemaName::Version(target.clone()), owner.as_ref()).await?;
@@ -223,15 +249,22 @@ impl<'a> SchemaCalls<'a> {
                 bundle = Err(invalid.to_string());
             }
         }
+
         let node = Arc::clone(self.node);
         let compile = move || node.schemas.with_compiled(registered, |_| bundle, owner.as_ref());
         // Other users may wait for the same answer, so this job must not wait behind those of one user.
-        let found = if is_compiled.is_some() { compile() } else { self.compute(None, compile).await };
+        let found = if compiled.is_some() { compile() } else { self.compute(None, compile).await };
         Ok(Some(Arc::new(found.map_err(|error| error.text)?)))
     }
 }
 
 impl SchemaState {
+    fn snapshot(&self) -> Snapshot {
+        let followed = self.copy.followed.lock();
+        let view = View::new(Arc::clone(&followed.registry), |_| true);
+        Snapshot { view, end: followed.end, is_loaded: followed.is_loaded }
+    }
+
     /// A schema of the cluster's own registry. This takes long unless it is compiled already.
     fn find_in(
         &self,
@@ -241,10 +274,13 @@ impl SchemaState {
     ) -> Result<Option<Arc<ResolvedSchema>>, RegistryError> {
         let registered = match view.registered(name) {
             Ok(registered) => registered,
+            // A damaged registry cannot know that a schema does not exist, so the message must not be refused for good.
             Err(error) if error.code == Code::Unavailable => return Err(error),
             Err(_) => return Ok(None),
         };
-        let deleted_in = view.uses(registered.id, true).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
+
+        let deleted_in =
+            view.uses(registered.id, Deleted::Included).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
         let found =
             self.with_compiled(registered, |definition| view.bundle(definition).map_err(|error| error.text), owner)?;
         Ok(Some(Arc::new(ResolvedSchema { deleted_in, ..found })))
@@ -261,8 +297,7 @@ impl SchemaState {
         let known = self.compiled.lock().get(id);
         let mut schema = known.map_or_else(|| compile().map(Arc::new), Ok);
         if let Ok(schema) = &mut schema {
-            *schema =
-                self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::NotPermitted.because(full))?;
+            *schema = self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::OverLimit.because(full))?;
         }
         versions.sort();
         Ok(ResolvedSchema { id, versions, deleted_in: Vec::new(), schema })
@@ -279,7 +314,11 @@ fn subjects_after(view: &View, after: &str) -> Vec<SubjectVersions> {
             page.push(SubjectVersions { subject: entry.at.subject, ..SubjectVersions::default() });
         }
         let own = page.last_mut().expect("one was pushed if there was none");
-        if entry.is_deleted { &mut own.deleted_versions } else { &mut own.versions }.push(entry.at.version);
+        if entry.is_deleted {
+            own.deleted_versions.push(entry.at.version);
+        } else {
+            own.versions.push(entry.at.version);
+        }
     }
     page
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use liftbridge_schemas::PartRule;
-use liftbridge_types::{SchemaCheck, SchemaSettings, StreamName, StreamSettings};
+use liftbridge_types::{SchemaSettings, StreamName, StreamSettings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ pub(crate) enum CheckResult {
     /// It does not fit, and is stored.
     Counted,
     /// The registry did not answer, and it is stored.
-    Unjudged,
+    Unchecked,
     /// The registry did not answer, and its publisher has to try again.
     Unavailable,
 }
@@ -26,7 +26,7 @@ impl CheckResult {
     pub(crate) const NAMES: [&str; 5] = ["passed", "refused", "counted", "unjudged", "unavailable"];
 }
 
-/// It lasts through changes of the settings.
+/// The results of a stream's checks on this server. They last through changes of the settings.
 #[derive(Debug, Default)]
 pub(crate) struct CheckCounts {
     /// By [`CheckResult`].
@@ -49,18 +49,25 @@ pub(crate) struct SchemaRules {
 impl SchemaRules {
     /// `None` if nothing is checked.
     pub(crate) fn of(stream: &StreamName, settings: &StreamSettings, before: Option<&Self>) -> Option<Arc<Self>> {
-        let settings = Some(SchemaSettings::of(&settings.topic_configs)).filter(SchemaSettings::is_on)?;
+        let settings = SchemaSettings::of(&settings.topic_configs);
+        if !settings.is_on() {
+            return None;
+        }
+
+        let value = PartRule::of_values(stream.as_str(), &settings.value).map(Arc::new);
+        let key = PartRule::of_keys(stream.as_str(), &settings.key).map(Arc::new);
         let is_own = |subject: &str| matches!(subject.strip_prefix(stream.as_str()), Some("-value" | "-key"));
-        let chosen_subjects = [&settings.value, &settings.key]
+        let chosen_subjects = [&value, &key]
             .into_iter()
-            .filter(|part| part.check != SchemaCheck::Off && !part.subject.contains('@'))
-            .map(|part| part.subject.replace('%', stream.as_str()))
+            .flatten()
+            .filter(|rule| !rule.names_record())
+            .map(|rule| rule.subject(""))
             .filter(|subject| !is_own(subject))
             .collect();
         Some(Arc::new(Self {
             stream: stream.clone(),
-            value: PartRule::of_values(stream.as_str(), &settings.value).map(Arc::new),
-            key: PartRule::of_keys(stream.as_str(), &settings.key).map(Arc::new),
+            value,
+            key,
             chosen_subjects,
             only_counts: settings.only_counts,
             counts: before.map(|before| Arc::clone(&before.counts)).unwrap_or_default(),

@@ -9,7 +9,9 @@ use axum::http::request::Parts;
 use liftbridge_broker::Broker;
 use liftbridge_gate::Caller;
 use liftbridge_schemas::confluent::{SchemaJson, guid_text, parse_guid};
-use liftbridge_schemas::{Code, Entry, Imported, Registration, RegistryError, Schema, Stored, TEXT_BYTES_MAX, View};
+use liftbridge_schemas::{
+    Code, Deleted, Entry, Imported, Registration, RegistryError, Schema, Stored, TEXT_BYTES_MAX, View,
+};
 use liftbridge_types::SchemaType;
 use serde::de::DeserializeOwned;
 
@@ -31,7 +33,8 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) async fn new(api: &Api, head: &Parts, body: Body) -> Answered<Self> {
-        let (requester, mut body) = (Requester::of(head), RequestBody::new(head, body, api.lifetime.stopping.clone()));
+        let requester = Requester::of(head);
+        let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
         let read = async {
             Ok((api.caller(&requester).await?, body.read_small(requester.gate_session()?, BODY_BYTES_MAX).await?))
         };
@@ -53,9 +56,14 @@ impl Call {
         self.parameters.get(name).map_or("", String::as_str)
     }
 
-    /// Python writes `True`.
+    /// Whether a parameter is `true`, in any case: Python's client writes `True`.
     pub(super) fn flag(&self, name: &str) -> bool {
         self.text(name).eq_ignore_ascii_case("true")
+    }
+
+    /// Whether the request means deleted versions too, by the parameter with this name.
+    pub(super) fn deleted_by(&self, name: &str) -> Deleted {
+        if self.flag(name) { Deleted::Included } else { Deleted::Excluded }
     }
 
     /// The part of a list that `offset` and `limit` name. A negative limit is none.
@@ -125,7 +133,8 @@ pub(super) fn json_of_schema(stored: &Stored) -> SchemaJson {
 }
 
 pub(super) fn json_of_version(Entry { at, is_deleted, schema }: &Entry) -> SchemaJson {
-    let (subject, version) = (Some(at.subject.clone()), Some(at.version.into()));
+    let subject = Some(at.subject.clone());
+    let version = Some(at.version.into());
     SchemaJson { subject, version, deleted: is_deleted.then_some(true), ..json_of_schema(schema) }
 }
 

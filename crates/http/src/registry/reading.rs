@@ -3,7 +3,7 @@
 use liftbridge_auth::Action;
 use liftbridge_gate::Need;
 use liftbridge_schemas::confluent::parse_guid;
-use liftbridge_schemas::{Code, Entry, Registration, RegistryError, View};
+use liftbridge_schemas::{Code, Deleted, Entry, Registration, RegistryError, View};
 use liftbridge_types::SchemaName;
 use serde_json::{Value, json};
 
@@ -12,15 +12,14 @@ use super::{Answer, Answered, no_such_call};
 
 /// The most bytes of schemas in one list.
 const LISTED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The same with their metadata, their rules and the escapes of JSON.
+const LIST_BYTES_MAX: usize = 3 * LISTED_BYTES_MAX;
 
 pub(super) fn cluster_id(call: &Call) -> Answered<Value> {
     call.caller.ask(Need::on_cluster(Action::FetchMetadata)).map_err(RegistryError::from)?;
     let id = call.broker.cluster_id();
     Ok(json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id }))
 }
-
-/// The same with their metadata, their rules and the escapes of JSON.
-const LIST_BYTES_MAX: usize = 3 * LISTED_BYTES_MAX;
 
 /// The versions that the parameters of a list allow. Walking them takes long in a large registry.
 struct Listing {
@@ -47,7 +46,8 @@ impl Listing {
 
     fn versions(&self) -> Vec<Entry> {
         let all = self.view.all_after("", self.with_deleted);
-        all.filter(|it| it.at.subject.starts_with(&self.prefix) && (it.is_deleted || self.with_present)).collect()
+        all.filter(|entry| entry.at.subject.starts_with(&self.prefix) && (entry.is_deleted || self.with_present))
+            .collect()
     }
 
     fn latest_versions(&self) -> Vec<Entry> {
@@ -79,9 +79,11 @@ pub(super) async fn schemas(call: &Call) -> Answered {
         for entry in listing.page(choose(&listing)) {
             schema_bytes += entry.schema.definition.text.len();
             if schema_bytes > LISTED_BYTES_MAX || list.len() > LIST_BYTES_MAX {
-                return Err(Code::NotPermitted.because("the list has more than 16 MiB: use `offset` and `limit`"));
+                return Err(Code::OverLimit.because("the list has more than 16 MiB: use `offset` and `limit`"));
             }
-            list.extend((list.len() > 1).then_some(','));
+            if list.len() > 1 {
+                list.push(',');
+            }
             list += &json!(json_of_version(&entry)).to_string();
         }
         Ok(list + "]")
@@ -97,7 +99,7 @@ pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>)
         Some(_) => call.view(None).await?,
     };
     let stored = view.schema(&name)?;
-    let uses = || view.uses(stored.id, call.flag("deleted")).map(|it| it.at);
+    let uses = || view.uses(stored.id, call.deleted_by("deleted")).map(|it| it.at);
     Ok(match part {
         None | Some("schema") => {
             let json = call.formatted(&view, &stored, json_of_schema(&stored)).await?;
@@ -117,13 +119,15 @@ pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>)
 
 pub(super) async fn versions(call: &Call, subject: &str) -> Answered<Value> {
     let only_deleted = call.flag("deletedOnly");
-    let all = call.view(Some(subject)).await?.versions(subject, only_deleted || call.flag("deleted"))?;
+    let deleted = if only_deleted { Deleted::Included } else { call.deleted_by("deleted") };
+    let all = call.view(Some(subject)).await?.versions(subject, deleted)?;
     Ok(call.page(all.iter().filter(|it| it.is_deleted || !only_deleted).map(|it| it.at.version)).collect())
 }
 
 pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Option<&str>) -> Answered {
-    let (version, view) = (version_named(version)?, call.view(Some(subject)).await?);
-    let entry = view.version(subject, version, call.flag("deleted"))?;
+    let version = version_named(version)?;
+    let view = call.view(Some(subject)).await?;
+    let entry = view.version(subject, version, call.deleted_by("deleted"))?;
     if part == Some("referencedby") {
         return Ok(Answer::Json(call.page(view.referenced_by(&entry).into_iter()).collect()));
     }
@@ -138,8 +142,9 @@ pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Opt
 pub(super) async fn look_up(call: &Call, subject: &str) -> Answered<Value> {
     let view = call.view(Some(subject)).await?;
     let asked = Registration { imported: None, ..call.registration(subject)? };
-    let (searched, with_deleted) = (view.clone(), call.flag("deleted"));
-    let entry = call.compute(move || searched.look_up(&asked, with_deleted)).await?;
+    let searched = view.clone();
+    let deleted = call.deleted_by("deleted");
+    let entry = call.compute(move || searched.look_up(&asked, deleted)).await?;
     Ok(json!(call.formatted(&view, &entry.schema, json_of_version(&entry)).await?))
 }
 
@@ -147,7 +152,7 @@ pub(super) async fn compatibility(call: &Call, subject: &str, version: Option<&s
     let asked = Registration { imported: None, ..call.registration(subject)? };
     let only = match version.map(version_named).transpose()? {
         None => None,
-        Some(version) => match call.view(Some(subject)).await?.version(subject, version, false) {
+        Some(version) => match call.view(Some(subject)).await?.version(subject, version, Deleted::Excluded) {
             // The first version of a subject is compatible. Build tools ask about it before they register it.
             Err(RegistryError { code: Code::NoSubject, .. }) if version.is_none() => None,
             found => Some(found?),

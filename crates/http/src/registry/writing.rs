@@ -25,7 +25,9 @@ pub(super) async fn register(call: &Call, subject: &str) -> Answered<Value> {
 pub(super) async fn delete(call: &Call, subject: &str, named: Option<&str>) -> Answered<Value> {
     let is_permanent = call.flag("permanent");
     let version = match named.map(version_named).transpose()? {
-        Some(None) => Some(call.view(Some(subject)).await?.version(subject, None, is_permanent)?.at.version),
+        Some(None) => {
+            Some(call.view(Some(subject)).await?.version(subject, None, call.deleted_by("permanent"))?.at.version)
+        }
         version => version.flatten(),
     };
     let change = Change::Delete { subject: subject.to_owned(), version, is_permanent };

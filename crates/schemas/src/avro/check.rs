@@ -5,6 +5,7 @@ use crate::input::{Input, Items};
 use crate::mismatch::Mismatch;
 
 impl Avro {
+    /// Checks that the bytes are exactly one value.
     pub(crate) fn check(&self, value: &[u8]) -> Result<(), Mismatch> {
         let mut input = Input(value);
         self.pass(self.root, &mut input, &mut Items::default(), 0)?;
@@ -14,6 +15,7 @@ impl Avro {
         }
     }
 
+    /// Reads past one value of the type `id`.
     fn pass(&self, id: TypeId, input: &mut Input<'_>, items: &mut Items, depth: usize) -> Result<(), Mismatch> {
         items.count(depth)?;
         match &self.types[id].shape {
@@ -28,14 +30,16 @@ impl Avro {
             Shape::Fixed(size) => input.take(*size).map(drop),
             Shape::Enum(symbols) => choice(input, &symbols.names, "symbol").map(drop),
             Shape::Union(branches) => self.pass(*choice(input, branches, "branch")?, input, items, depth),
-            Shape::Array(item) => {
-                blocks(input, |input, index| self.pass(*item, input, items, depth + 1).map_err(|it| it.within(index)))
-            }
+            Shape::Array(item) => blocks(input, |input, index| {
+                self.pass(*item, input, items, depth + 1).map_err(|mismatch| mismatch.within(index))
+            }),
             Shape::Map(value) => blocks(input, |input, index| {
-                string(input).and_then(|_| self.pass(*value, input, items, depth + 1)).map_err(|it| it.within(index))
+                string(input)
+                    .and_then(|_| self.pass(*value, input, items, depth + 1))
+                    .map_err(|mismatch| mismatch.within(index))
             }),
             Shape::Record(record) => record.fields.iter().try_for_each(|field| {
-                self.pass(field.type_id, input, items, depth + 1).map_err(|it| it.within(&field.name))
+                self.pass(field.type_id, input, items, depth + 1).map_err(|mismatch| mismatch.within(&field.name))
             }),
         }
     }
@@ -86,7 +90,8 @@ pub(super) fn blocks<'a>(
             return Ok(());
         }
         // Readers skip a block by its size, so they would disagree about a wrong one.
-        let (size, before) = (if count < 0 { Some(length(input)?) } else { None }, input.0.len());
+        let size = if count < 0 { Some(length(input)?) } else { None };
+        let before = input.0.len();
         let end = first.saturating_add(count.unsigned_abs());
         (first..end).try_for_each(|index| item(input, index))?;
         if size.is_some_and(|size| size != (before - input.0.len()) as u64) {

@@ -24,7 +24,8 @@ impl Sides<'_> {
 
     fn compare(self, reader_id: TypeId, writer_id: TypeId, memory: &mut Comparison) -> Result<(), Mismatch> {
         use Shape as S;
-        let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
+        let reader = &self.reader.types[reader_id];
+        let writer = &self.writer.types[writer_id];
         memory.steps(name_steps(&reader.name, &reader.aliases))?;
         match (&reader.shape, &writer.shape) {
             (_, S::Union(branches)) => branches.iter().try_for_each(|it| self.reads(reader_id, *it, memory)),
@@ -37,12 +38,17 @@ impl Sides<'_> {
             | (S::Double, S::Int | S::Long | S::Float | S::Double)
             | (S::Bytes | S::String, S::Bytes | S::String) => Ok(()),
             (S::Array(own), S::Array(other)) | (S::Map(own), S::Map(other)) => self.reads(*own, *other, memory),
-            (S::Fixed(own), S::Fixed(other)) if reader.stands_for(writer) => match own == other {
-                true => Ok(()),
-                false => Err(Mismatch::new(format_args!("{own} bytes cannot be read from {other} bytes"))),
-            },
+            (S::Fixed(own), S::Fixed(other)) if reader.stands_for(writer) => {
+                if own != other {
+                    return Err(Mismatch::new(format_args!("{own} bytes cannot be read from {other} bytes")));
+                }
+                Ok(())
+            }
             (S::Enum(own), S::Enum(other)) if reader.stands_for(writer) => {
-                for symbol in other.names.iter().filter(|_| !own.has_default) {
+                if own.has_default {
+                    return Ok(());
+                }
+                for symbol in &other.names {
                     memory.steps(1 + name_steps(symbol, &[]))?;
                     if !own.positions.contains_key(symbol) {
                         return Err(Mismatch::new(format_args!("the enum lacks `{symbol}`, and has no default")));
@@ -61,7 +67,8 @@ impl Sides<'_> {
         writer_id: TypeId,
         memory: &mut Comparison,
     ) -> Result<(), Mismatch> {
-        let (writer, mut nearest) = (&self.writer.types[writer_id], None);
+        let writer = &self.writer.types[writer_id];
+        let mut nearest = None;
         for branch in branches {
             let Err(mismatch) = self.reads(*branch, writer_id, memory) else { return Ok(()) };
             let reader = &self.reader.types[*branch];
@@ -82,7 +89,7 @@ impl Sides<'_> {
                 None if field.default.is_some() => Ok(()),
                 None => Err(Mismatch::new("it has no default")),
             };
-            verdict.map_err(|it| it.within(&field.name))?;
+            verdict.map_err(|mismatch| mismatch.within(&field.name))?;
         }
         Ok(())
     }

@@ -24,14 +24,17 @@ impl Avro {
             (Shape::Array(item), _) => DataType::List(self.data_type_of(*item, walk).into()),
             (Shape::Map(value), _) => DataType::Map(self.data_type_of(*value, walk).into()),
             (Shape::Union(branches), _) => {
-                match Vec::from_iter(branches.iter().filter(|it| !matches!(self.types[**it].shape, Shape::Null)))[..] {
+                match Vec::from_iter(
+                    branches.iter().filter(|branch| !matches!(self.types[**branch].shape, Shape::Null)),
+                )[..]
+                {
                     [only] => self.data_type_of(*only, walk),
                     _ => DataType::Json,
                 }
             }
-            (Shape::Record(record), _) => {
-                DataType::record(record.fields.iter().map(|it| (it.name.as_str(), self.data_type_of(it.type_id, walk))))
-            }
+            (Shape::Record(record), _) => DataType::record(
+                record.fields.iter().map(|field| (field.name.as_str(), self.data_type_of(field.type_id, walk))),
+            ),
         })
     }
 }

@@ -54,7 +54,7 @@ impl Avro {
                 json.push(b'{');
                 for field in &record.fields {
                     write_name(&field.name, json);
-                    self.write(field.type_id, input, json).map_err(|it| it.within(&field.name))?;
+                    self.write(field.type_id, input, json).map_err(|mismatch| mismatch.within(&field.name))?;
                 }
                 json.push(b'}');
             }
@@ -87,11 +87,14 @@ impl Avro {
 /// For each branch of a union, whether another branch could take its JSON.
 pub(super) fn wrapped_branches(types: &[Type], branches: &[TypeId]) -> Vec<bool> {
     let all = || branches.iter().map(|id| &types[*id]);
-    let is_number =
-        |it: &Type| it.logical.is_some() || matches!(it.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double);
-    let is_text = |it: &Type| {
-        it.logical.is_some() || matches!(it.shape, Shape::Bytes | Shape::Fixed(_) | Shape::String | Shape::Enum(_))
+    let is_number = |branch: &Type| {
+        branch.logical.is_some() || matches!(branch.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double)
     };
+    let is_text = |branch: &Type| {
+        branch.logical.is_some()
+            || matches!(branch.shape, Shape::Bytes | Shape::Fixed(_) | Shape::String | Shape::Enum(_))
+    };
+
     let first_number = all().position(is_number);
     let first_text = all().position(is_text);
     let has_several = all().filter(|it| !matches!(it.shape, Shape::Null)).count() > 1;

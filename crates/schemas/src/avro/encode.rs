@@ -6,7 +6,7 @@ use crate::input::{Items, write_count, write_zigzag};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::mismatch::Mismatch;
 use crate::numbers::{BigInteger, float, integer, out_of_range};
-use crate::row::{Cell, Member, RowRules, given_twice};
+use crate::row::{Cell, Member, QuotedNumbers, RowRules, given_twice};
 
 /// A refusal is cut before it has named so many branches.
 const NAMED_BRANCHES_MAX: usize = 128;
@@ -56,16 +56,17 @@ impl Writer<'_> {
         if self.bytes.len() > JSON_BYTES_MAX {
             return Err(Mismatch::new("with its defaults the value is too large"));
         }
+
         let own = &self.avro.types[id];
         match (&own.shape, cell) {
             (Shape::Union(branches), _) => self.union(branches, cell, source),
             (Shape::Record(record), Cell::Object(members)) => self.record(record, members, source.deeper()),
             (Shape::Array(item), Cell::List(cells)) => self.block(cells, |writer, index, cell| {
-                writer.any(*item, cell, source.deeper()).map_err(|it| it.within(index))
+                writer.any(*item, cell, source.deeper()).map_err(|mismatch| mismatch.within(index))
             }),
             (Shape::Map(value), Cell::Object(members)) => self.block(members, |writer, _, Member { name, cell }| {
                 writer.counted(name.as_bytes());
-                writer.any(*value, cell, source.deeper()).map_err(|it| it.within(name))
+                writer.any(*value, cell, source.deeper()).map_err(|mismatch| mismatch.within(name))
             }),
             (Shape::Record(_) | Shape::Array(_) | Shape::Map(_), _) => match source.rules.embedded(cell) {
                 Some(inner) => self.any(id, &inner, Source { rules: source.rules.of_embedded(), ..source }),
@@ -76,7 +77,8 @@ impl Writer<'_> {
     }
 
     fn scalar(&mut self, own: &Type, cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
-        let (rules, logical) = (source.rules, own.logical.filter(|_| !source.is_default));
+        let rules = source.rules;
+        let logical = if source.is_default { None } else { own.logical };
         match &own.shape {
             Shape::Boolean => self.bytes.push(rules.flag(cell)?.into()),
             Shape::Int => {
@@ -84,12 +86,18 @@ impl Writer<'_> {
                 write_zigzag(number.into(), self.bytes);
             }
             Shape::Long => write_zigzag(count_of(cell, logical, rules)?, self.bytes),
-            Shape::Float => self.bytes.extend(float::<f32>(&rules.digits(cell, false)?)?.to_le_bytes()),
-            Shape::Double => self.bytes.extend(float::<f64>(&rules.digits(cell, false)?)?.to_le_bytes()),
+            Shape::Float => {
+                self.bytes.extend(float::<f32>(&rules.digits(cell, QuotedNumbers::Refused)?)?.to_le_bytes())
+            }
+            Shape::Double => {
+                self.bytes.extend(float::<f64>(&rules.digits(cell, QuotedNumbers::Refused)?)?.to_le_bytes())
+            }
             Shape::String => self.counted(cell.text()?.as_bytes()),
             Shape::Bytes => self.counted(&bytes_of(cell, logical, source)?),
             Shape::Fixed(size) => {
                 let bytes = bytes_of(cell, logical, source)?;
+
+                // Only a decimal may be shorter than its field. Its sign is extended, which keeps its value.
                 let missing = size.checked_sub(bytes.len() as u64).and_then(|it| u16::try_from(it).ok());
                 let missing = missing.filter(|count| *count == 0 || logical.is_some());
                 let missing = missing.ok_or_else(|| Mismatch::expected(format_args!("{size} bytes"), bytes.len()))?;
@@ -136,8 +144,10 @@ impl Writer<'_> {
             }
             _ => None,
         };
-        let plain = (0..branches.len()).filter(|it| is_null(&branches[*it]) == matches!(cell, Cell::Null));
-        let (mut first, mut tried_count) = (None, 0);
+
+        let plain = (0..branches.len()).filter(|position| is_null(&branches[*position]) == matches!(cell, Cell::Null));
+        let mut first = None;
+        let mut tried_count = 0;
         for (position, cell) in wrapped.into_iter().chain(plain.map(|position| (position, cell))) {
             let written = self.attempt(|writer| {
                 write_count(position, writer.bytes);
@@ -150,19 +160,26 @@ impl Writer<'_> {
             first.get_or_insert(mismatch);
             tried_count += 1;
         }
-        Err(first.filter(|_| tried_count == 1 || wrapped.is_some()).unwrap_or_else(|| {
-            let names = Vec::from_iter(branches.iter().take(NAMED_BRANCHES_MAX).map(|id| types[*id].name.as_str()));
-            cell.is_not(format_args!("a value that fits {}", names.join(" or ")))
-        }))
+
+        // If it is clear which branch the sender meant, its mismatch says more than a list of branches.
+        if let Some(mismatch) = first
+            && (tried_count == 1 || wrapped.is_some())
+        {
+            return Err(mismatch);
+        }
+        let names = Vec::from_iter(branches.iter().take(NAMED_BRANCHES_MAX).map(|id| types[*id].name.as_str()));
+        Err(cell.is_not(format_args!("a value that fits {}", names.join(" or "))))
     }
 
     /// Leaves no bytes if it fails.
     fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Mismatch>) -> Result<(), Mismatch> {
         let before = self.bytes.len();
-        write(self).inspect_err(|mismatch| {
+        let written = write(self);
+        if let Err(mismatch) = &written {
             self.budget.count(mismatch.memory_bytes() / 8 + (self.bytes.len() - before) / 16);
             self.bytes.truncate(before);
-        })
+        }
+        written
     }
 
     fn record(&mut self, record: &Record, members: &[Member<'_>], source: Source) -> Result<(), Mismatch> {
@@ -170,18 +187,21 @@ impl Writer<'_> {
         let mut cells = vec![None; record.fields.len()];
         for (index, Member { name, cell }) in members.iter().enumerate() {
             let is_in_order = record.fields.get(index).is_some_and(|field| field.name == *name);
-            match if is_in_order { Some(index) } else { record.positions.get(&**name).copied() } {
+            let position = if is_in_order { Some(index) } else { record.positions.get(&**name).copied() };
+            match position {
                 Some(position) if cells[position].is_some() => return Err(given_twice(name)),
                 Some(position) => cells[position] = Some(cell),
                 None => source.rules.extra(name)?,
             }
         }
+
         for (field, cell) in record.fields.iter().zip(cells) {
-            self.field(field, cell, source).map_err(|it| it.within(&field.name))?;
+            self.field(field, cell, source).map_err(|mismatch| mismatch.within(&field.name))?;
         }
         Ok(())
     }
 
+    /// Writes a field of a record. `cell` is `None` if the row lacks it.
     fn field(&mut self, field: &Field, cell: Option<&Cell<'_>>, source: Source) -> Result<(), Mismatch> {
         let fits =
             |writer: &mut Self, cell: &Cell<'_>| writer.attempt(|it| it.any(field.type_id, cell, source)).is_ok();
@@ -195,8 +215,11 @@ impl Writer<'_> {
                 // The outermost default names the fault.
                 return written;
             }
-            written.map_err(|it| Mismatch::new(format_args!("its default in the schema is wrong: {}", it.reason())))
+            written.map_err(|mismatch| {
+                Mismatch::new(format_args!("its default in the schema is wrong: {}", mismatch.reason()))
+            })
         };
+
         match cell {
             None if field.default.is_none() && fits(self, &Cell::Null) => Ok(()),
             None => default(self, "it is missing, and has no default"),
@@ -239,16 +262,18 @@ fn parsing_steps(json: &str) -> usize {
 fn count_of(cell: &Cell<'_>, logical: Option<Logical>, rules: RowRules) -> Result<i64, Mismatch> {
     match (logical, cell) {
         (Some(Logical::Time(time)), Cell::Text(text)) => text.trim_ascii().parse().or_else(|_| time.count(text)),
-        _ => integer(&rules.digits(cell, false)?),
+        _ => integer(&rules.digits(cell, QuotedNumbers::Refused)?),
     }
 }
 
 fn bytes_of(cell: &Cell<'_>, logical: Option<Logical>, source: Source) -> Result<Vec<u8>, Mismatch> {
     match logical {
         Some(Logical::Decimal { precision, scale }) => {
-            let number = BigInteger::scaled(&source.rules.digits(cell, true)?, scale)?;
-            let too_long = || Mismatch::new(format_args!("the number has more than {precision} digits"));
-            (number.digit_count() <= precision).then(|| number.to_bytes()).ok_or_else(too_long)
+            let number = BigInteger::scaled(&source.rules.digits(cell, QuotedNumbers::Accepted)?, scale)?;
+            if number.digit_count() > precision {
+                return Err(Mismatch::new(format_args!("the number has more than {precision} digits")));
+            }
+            Ok(number.to_bytes())
         }
         _ if source.is_default => {
             let bytes = cell.text()?.chars().map(u8::try_from).collect::<Result<_, _>>();

@@ -42,7 +42,8 @@ impl Logical {
         let form = match (word, unit, shape) {
             ("decimal", "", Shape::Bytes | Shape::Fixed(_)) => {
                 let number = |member| usize::try_from(object.get(member)?.as_u64()?).ok();
-                let (precision, scale) = (number("precision")?, number("scale").unwrap_or(0));
+                let precision = number("precision")?;
+                let scale = number("scale").unwrap_or(0);
                 let is_valid = (scale.max(1)..=DECIMAL_DIGITS_MAX).contains(&precision);
                 return is_valid.then_some(Self::Decimal { precision, scale });
             }
@@ -52,7 +53,13 @@ impl Logical {
             ("local-timestamp", _, Shape::Long) => Form::Local,
             _ => return None,
         };
-        let unit_nanos = [("millis", 1_000_000), ("micros", 1000), ("nanos", 1)].iter().find(|it| it.0 == unit)?.1;
+
+        let unit_nanos = match unit {
+            "millis" => 1_000_000,
+            "micros" => 1000,
+            "nanos" => 1,
+            _ => return None,
+        };
         Some(Self::Time(Time { form, unit_nanos }))
     }
 }
@@ -82,13 +89,15 @@ impl Time {
     }
 
     pub(super) fn count(self, text: &str) -> Result<i64, Mismatch> {
-        let (start, text) = (DateTime::UNIX_EPOCH.naive_utc(), text.trim_ascii());
+        let start = DateTime::UNIX_EPOCH.naive_utc();
+        let text = text.trim_ascii();
         let (time, example) = match self.form {
             Form::Date => (text.parse::<NaiveDate>().map(|it| it.and_time(start.time())), "2026-12-24"),
             Form::OfDay => (text.parse::<NaiveTime>().map(|it| start.date().and_time(it)), "10:00:00"),
             Form::Instant => (DateTime::parse_from_rfc3339(text).map(|it| it.naive_utc()), "2026-12-24T10:00:00Z"),
             Form::Local => (text.replacen(' ', "T", 1).parse::<NaiveDateTime>(), "2026-12-24T10:00:00"),
         };
+
         let since =
             time.map_err(|_| Mismatch::expected(format_args!("a time such as {example}"), "other text"))? - start;
         let nanos = i128::from(since.num_seconds()) * NANOS_PER_SECOND + i128::from(since.subsec_nanos());

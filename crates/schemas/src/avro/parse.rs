@@ -40,7 +40,9 @@ impl Avro {
         let mut parser =
             Parser { budget, types: Vec::new(), named: BTreeMap::new(), imported_count: 0, text: Vec::new() };
         for Import { name, text } in imports {
-            parser.document(text).map_err(|it| InvalidSchema::new(it.under(format_args!("the reference `{name}`"))))?;
+            parser
+                .document(text)
+                .map_err(|mismatch| InvalidSchema::new(mismatch.under(format_args!("the reference `{name}`"))))?;
         }
         let root = parser.document(text).map_err(InvalidSchema::new)?;
         let unions = parser.types.iter().enumerate().filter_map(|(id, own)| match &own.shape {
@@ -54,7 +56,8 @@ impl Avro {
 
 impl Parser<'_> {
     fn document(&mut self, text: &str) -> Result<TypeId, Mismatch> {
-        (self.text, self.imported_count) = (Vec::new(), self.types.len());
+        self.text = Vec::new();
+        self.imported_count = self.types.len();
         self.any(&serde_json::from_str(text).map_err(Mismatch::no_json)?, Scope::default())
     }
 
@@ -85,20 +88,22 @@ impl Parser<'_> {
         let Type { name, .. } = &self.types[id];
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", name));
         let is_own = namespace == scope.namespace;
+
         // The short name must not mean a primitive type, or another type of this namespace.
         let is_hidden = || self.named.get(&full_name(name, scope.namespace)).is_some_and(|other| *other != id);
-        match is_own && primitive(short).is_none() {
-            true => write_json(short, &mut self.text),
-            false if defined == Some(id) && is_hidden() => {
-                write_json(&format!(".{name}"), &mut self.text);
-            }
-            false => write_json(name, &mut self.text),
+        if is_own && primitive(short).is_none() {
+            write_json(short, &mut self.text);
+        } else if defined == Some(id) && is_hidden() {
+            write_json(&format!(".{name}"), &mut self.text);
+        } else {
+            write_json(name, &mut self.text);
         }
         Ok(id)
     }
 
     fn union(&mut self, branches: &[Value], scope: Scope<'_>) -> Result<TypeId, Mismatch> {
-        let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
+        let mut ids = Vec::new();
+        let mut names = BTreeSet::new();
         self.text.push(b'[');
         for branch in branches {
             separate(&mut self.text);
@@ -151,11 +156,12 @@ impl Parser<'_> {
         if name.len() > FULL_NAME_BYTES_MAX {
             return Err(Mismatch::new(format_args!("a full name has more than {FULL_NAME_BYTES_MAX} bytes")));
         }
+
         // Two references may both define a type that they share.
         if primitive(&name).is_some() || self.named.get(&name).is_some_and(|id| *id >= self.imported_count) {
             return Err(Mismatch::new(format_args!("the type `{name}` is defined twice")));
         }
-        // A record's fields may name the record, so it has its place first.
+        // A record's fields may name the record, so it is added before they are parsed.
         let id = self.add(Shape::Record(Record::default()), &name);
         self.named.insert(name.clone(), id);
         let aliases = texts(object, "aliases")?;
@@ -165,7 +171,11 @@ impl Parser<'_> {
         if namespace != scope.namespace {
             self.member("namespace", namespace);
         }
-        object.get("doc").filter(|doc| !doc.is_null()).inspect(|doc| self.member("doc", doc));
+        if let Some(doc) = object.get("doc")
+            && !doc.is_null()
+        {
+            self.member("doc", doc);
+        }
         self.types[id].shape = match word {
             "enum" => Shape::Enum(symbols(object)?),
             "fixed" => Shape::Fixed(required(object, "size")?.as_u64().ok_or_else(|| wrong("size", "a number"))?),
@@ -185,9 +195,10 @@ impl Parser<'_> {
             separate(&mut self.text);
             self.text.push(b'{');
             self.member("name", name);
-            let type_id = self.inner(object, "type", scope).map_err(|it| it.within(name))?;
+            let type_id = self.inner(object, "type", scope).map_err(|mismatch| mismatch.within(name))?;
             self.finish_object(object, &["name", "type"]);
-            let (aliases, default) = (texts(object, "aliases")?, object.get("default").map(Value::to_string));
+            let aliases = texts(object, "aliases")?;
+            let default = object.get("default").map(Value::to_string);
             fields.push(Field { name: name.to_owned(), aliases, type_id, default });
         }
         self.text.push(b']');
@@ -201,7 +212,11 @@ impl Parser<'_> {
 
     /// Writes the other members, by name.
     fn finish_object(&mut self, object: &Object, written: &[&str]) {
-        object.iter().filter(|(name, _)| !written.contains(&name.as_str())).for_each(|it| self.member(it.0, it.1));
+        for (name, value) in object {
+            if !written.contains(&name.as_str()) {
+                self.member(name, value);
+            }
+        }
         self.text.push(b'}');
     }
 }
@@ -224,7 +239,8 @@ fn symbols(object: &Object) -> Result<Symbols, Mismatch> {
     required(object, "symbols")?;
     let names = texts(object, "symbols")?;
     names.iter().try_for_each(|name| check_name(name))?;
-    let (positions, default) = (positions(names.iter())?, object.get("default").and_then(Value::as_str));
+    let positions = positions(names.iter())?;
+    let default = object.get("default").and_then(Value::as_str);
     if default.is_some_and(|default| !positions.contains_key(default)) {
         return Err(wrong("default", "one of the symbols"));
     }
@@ -249,8 +265,10 @@ fn full_name(name: &str, namespace: &str) -> String {
 fn check_name(name: &str) -> Result<(), Mismatch> {
     let is_valid = name.starts_with(|it: char| it.is_alphabetic() || it == '_')
         && name.chars().all(|it| it.is_alphanumeric() || it == '_');
-    let invalid = || Mismatch::new(format_args!("`{name}` is no name: it takes letters, `_`, and later also digits"));
-    is_valid.then_some(()).ok_or_else(invalid)
+    if !is_valid {
+        return Err(Mismatch::new(format_args!("`{name}` is no name: it takes letters, `_`, and later also digits")));
+    }
+    Ok(())
 }
 
 fn required<'a>(object: &'a Object, member: &str) -> Result<&'a Value, Mismatch> {

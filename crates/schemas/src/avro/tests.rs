@@ -102,7 +102,9 @@ fn a_type_of_a_reference_is_used_and_compared() {
 
 #[test]
 fn compatibility_follows_the_rules_of_resolution() {
-    let (mut table, int, none) = (Table::default(), field("'int'"), record(""));
+    let mut table = Table::default();
+    let int = field("'int'");
+    let none = record("");
     let list = |of| record(&format!("{{'name':'next','type':['null','R']}},{{'name':'a','type':'{of}'}}"));
     let customer = |inner: &str| record(&format!("{{'name':'customer','type':{}}}", inner.replace("'R'", "'C'")));
     let cases: [(&str, &str, &str); _] = [
@@ -144,7 +146,8 @@ fn a_primitive_type_reads_only_narrower_numbers_and_its_like() {
 
 #[test]
 fn a_check_names_the_field_that_is_damaged() {
-    let (mut table, ints) = (Table::default(), "{'type':'array','items':'int'}");
+    let mut table = Table::default();
+    let ints = "{'type':'array','items':'int'}";
     let cases: [(&str, &[u8], &str); _] = [
         ("'string'", b"\x06foo", FITS),
         ("'string'", b"\x06fo", "field `a`: the bytes end too early"),
@@ -181,8 +184,10 @@ fn a_row_has_the_bytes_of_the_specification() {
 #[test]
 fn a_field_keeps_its_value_or_is_refused() {
     let logical = |of, name| format!("{{'type':'{of}','logicalType':'{name}','precision':4,'scale':2}}");
-    let (decimal, instant) = (logical("bytes", "decimal"), logical("long", "timestamp-millis"));
-    let (mut table, comma) = (Table::default(), RowRules { decimal_sign: Some(b','), ..CSV });
+    let decimal = logical("bytes", "decimal");
+    let instant = logical("long", "timestamp-millis");
+    let mut table = Table::default();
+    let comma = RowRules { decimal_sign: Some(b','), ..CSV };
     for (of, rules, given, wanted) in [
         ("'long'", JSON, "9007199254740993", "9007199254740993"),
         ("'int'", JSON, "1.5", "!field `a`: expected a whole number"),
@@ -228,7 +233,8 @@ fn a_field_keeps_its_value_or_is_refused() {
 #[test]
 fn columns_find_their_fields() {
     let inner = "{'type':'record','name':'I','fields':[{'name':'b','type':'int'},{'name':'c','type':['null','int']}]}";
-    let (mut table, schema) = (Table::default(), schema(Avro, &field(&format!("['null',{inner}]"))));
+    let mut table = Table::default();
+    let schema = schema(Avro, &field(&format!("['null',{inner}]")));
     for (row, rules, wanted) in [
         ("{'a.c':'2','a.b':'1'}", CSV, "{'a':{'b':1,'c':2}}"),
         ("{'a.b':null,'a.c':null}", CSV, "{'a':null}"),
@@ -275,7 +281,8 @@ fn chain(count: usize, width: usize) -> [Schema; 2] {
 #[test]
 fn work_is_bounded() {
     bounded(|| {
-        let (mut table, nulls) = (Table::default(), schema(Avro, "{'type':'array','items':'null'}"));
+        let mut table = Table::default();
+        let nulls = schema(Avro, "{'type':'array','items':'null'}");
         table.verdict("nulls", check(&nulls, b"\xfe\xff\xff\xff\xff\xff\xff\xff\x7f\x00"), "1000000 items");
         let [doubling, again] = chain(60, 2);
         assert_eq!(doubling.reads(&again, false), Ok(Ok(())));

@@ -9,7 +9,7 @@ use super::documents::Node;
 use super::size::{reading_steps, text_bytes};
 use super::types::{Types, values_of};
 use crate::budget::Budget;
-use crate::comparison::{Comparison, Verdict};
+use crate::comparison::{Comparison, Policy, Verdict};
 use crate::mismatch::Mismatch;
 
 /// The keywords that restrict values, and that may not change because their effect is not compared. Words that are no
@@ -43,17 +43,15 @@ struct WriterBranch<'a> {
     types: Types,
 }
 
-/// Whether a reader may add properties to an open object.
+/// The rules by which each keyword of a reader is compared with a writer.
 #[derive(Clone, Copy)]
 struct Rules {
-    is_lenient: bool,
+    policy: Policy,
 }
 
 impl JsonSchema {
-    pub(crate) fn reads(&self, writer: &Self, is_lenient: bool, total: &Budget) -> Verdict {
-        Comparison::run(total, |memory| {
-            Rules { is_lenient }.reads(self.documents.root(), writer.documents.root(), memory)
-        })
+    pub(crate) fn reads(&self, writer: &Self, policy: Policy, total: &Budget) -> Verdict {
+        Comparison::run(total, |memory| Rules { policy }.reads(self.documents.root(), writer.documents.root(), memory))
     }
 }
 
@@ -107,7 +105,13 @@ impl Rules {
         written: &WriterBranch<'_>,
         memory: &mut Comparison,
     ) -> Result<(), Mismatch> {
-        for part in parts_of(reader, memory)?.into_iter().filter(|_| written.types != Types::NONE) {
+        let parts = parts_of(reader, memory)?;
+        if written.types == Types::NONE {
+            // No value fits this branch of the writer.
+            return Ok(());
+        }
+
+        for part in parts {
             if *part.value == false {
                 return Err(Mismatch::new("it is not allowed any more"));
             }
@@ -133,7 +137,7 @@ impl Rules {
         let number = own.value.as_f64();
         let numbers = || written.all(keyword).filter_map(|it| it.value.as_f64());
         let holds = match keyword {
-            "type" => match written.types.each().find(|(_, it)| Types::named(own).and(*it) != *it) {
+            "type" => match written.types.each().find(|(_, types)| Types::named(own).and(*types) != *types) {
                 Some((name, _)) => {
                     return Err(Mismatch::new(format_args!("the type `{name}` is not allowed any more")));
                 }
@@ -152,7 +156,7 @@ impl Rules {
             "minLength" | "minItems" | "minProperties" => numbers().chain([0.0]).any(|it| Some(it) >= number),
             "maximum" | "exclusiveMaximum" => has_bound(part, written, ["maximum", "exclusiveMaximum"], 1.0),
             "minimum" | "exclusiveMinimum" => has_bound(part, written, ["minimum", "exclusiveMinimum"], -1.0),
-            "multipleOf" => numbers().any(|it| number.is_some_and(|number| (it / number).fract() == 0.0)),
+            "multipleOf" => numbers().any(|factor| number.is_some_and(|number| (factor / number).fract() == 0.0)),
             "uniqueItems" => *own.value == false || written.all(keyword).any(|it| *it.value == true),
             "required" => return requires_no_more(part, own, written, memory),
             "properties" => return self.properties_follow(own, written, memory),
@@ -163,9 +167,13 @@ impl Rules {
             _ if FIXED.contains(&keyword) => written.all(keyword).any(|other| self.are_same(own, other, memory)),
             _ => true,
         };
-        holds.then_some(()).ok_or_else(|| Mismatch::new(format_args!("`{keyword}` is new, narrower or changed")))
+        if !holds {
+            return Err(Mismatch::new(format_args!("`{keyword}` is new, narrower or changed")));
+        }
+        Ok(())
     }
 
+    /// Whether the written values fit each property that the reader names in `own`.
     fn properties_follow(
         self,
         own: Node<'_>,
@@ -187,13 +195,13 @@ impl Rules {
                 self.reads(reader, additional(part), memory)
             });
             match verdict {
-                Err(_) if is_added_to_open && self.is_lenient => {}
+                Err(_) if is_added_to_open && self.policy == Policy::Lenient => {}
                 Err(_) if is_added_to_open => {
                     let reason = "it is added to an open object, so older values may have it with any type. Set \
                                   `additionalProperties: false` from the first version on, or the policy `LENIENT`";
                     return Err(Mismatch::new(reason).within(name));
                 }
-                verdict => verdict.map_err(|it| it.within(name))?,
+                verdict => verdict.map_err(|mismatch| mismatch.within(name))?,
             }
         }
         Ok(())
@@ -212,7 +220,7 @@ impl Rules {
                 for (name, writer) in other.get(keyword).into_iter().flat_map(Node::members) {
                     memory.steps(1 + name.len() / 256)?;
                     if part.value[keyword].get(name).is_none() {
-                        self.reads(own, writer, memory).map_err(|it| it.within(name))?;
+                        self.reads(own, writer, memory).map_err(|mismatch| mismatch.within(name))?;
                     }
                 }
             }
@@ -229,6 +237,7 @@ impl Rules {
         })
     }
 
+    /// Whether each written type has a branch in the reader's choice `own` that takes all its values.
     fn some_branch_follows(
         self,
         own: Node<'_>,
@@ -251,8 +260,10 @@ impl Rules {
 
     /// Whether two values are equal, and their references mean equal things.
     fn are_same(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
-        let compare = |memory: &mut _| self.have_same_content(own, other, memory).then_some(());
-        memory.deeper(|memory| compare(memory).ok_or_else(|| Mismatch::new("it is changed"))).is_ok()
+        let verdict = memory.deeper(|memory| {
+            if self.have_same_content(own, other, memory) { Ok(()) } else { Err(Mismatch::new("it is changed")) }
+        });
+        verdict.is_ok()
     }
 
     fn have_same_content(self, own: Node<'_>, other: Node<'_>, memory: &mut Comparison) -> bool {
@@ -290,7 +301,8 @@ fn additional(object: Node<'_>) -> Node<'_> {
 /// `false` only if the name lacks the fixed start of a pattern such as `^x-`.
 fn may_match(pattern: &str, name: &str) -> bool {
     let Some(rest) = pattern.strip_prefix('^').filter(|it| !it.contains('|')) else { return true };
-    let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && !matches!(it, '-' | '_')).unwrap_or(rest.len());
+    let end =
+        rest.find(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '-' | '_')).unwrap_or(rest.len());
     let is_last_optional = rest[end..].starts_with(['*', '?', '{']);
     name.starts_with(&rest[..end.saturating_sub(is_last_optional.into())])
 }
@@ -312,13 +324,15 @@ fn concerned_by(keyword: &str) -> Types {
 fn has_bound(part: Node<'_>, written: &WriterBranch<'_>, [inclusive, exclusive]: [&str; 2], sign: f64) -> bool {
     // Each is a number, and whether it is allowed itself. In draft 4 the exclusive keyword is a flag.
     let bounds = |node: &Node<'_>| {
-        let (inclusive, exclusive) = (&node.value[inclusive], &node.value[exclusive]);
+        let inclusive = &node.value[inclusive];
+        let exclusive = &node.value[exclusive];
         let with = inclusive.as_f64().map(|bound| (sign * bound, *exclusive != true));
         with.into_iter().chain(exclusive.as_f64().map(|bound| (sign * bound, false)))
     };
     bounds(&part).all(|own| written.parts.iter().flat_map(bounds).any(|other| other <= own))
 }
 
+/// Whether each property that the reader requires was required before, or has a default.
 fn requires_no_more(
     part: Node<'_>,
     own: Node<'_>,

@@ -90,6 +90,7 @@ pub(super) fn dry_run(
     let dry_run_budget = Arc::new(Budget::new(budget.steps_max));
     let retriever = MeteredRetriever { documents: documents.clone(), budget: Arc::clone(&dry_run_budget) };
     let keyword_budget = Arc::clone(&dry_run_budget);
+
     // Each subschema is remembered by all documents on the way to it.
     let schema_steps = SCHEMA_STEPS + estimate.resource_count * (16 + estimate.id_bytes_max / 64);
     let id_bytes = estimate.id_bytes_max;
@@ -128,7 +129,7 @@ fn add_cost_keywords(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(add_cost_keywords),
         Value::Object(members) if !members.is_empty() => {
             for (name, inner) in members.iter_mut() {
-                let is_plain = |it: &Value| !it.is_object() && children(it).all(Value::is_string);
+                let is_plain = |member: &Value| !member.is_object() && children(member).all(Value::is_string);
                 let takes_no_schema = matches!(name.as_str(), "dependentRequired" | "$vocabulary");
                 if !takes_no_schema || !children(inner).all(is_plain) {
                     add_cost_keywords(inner);

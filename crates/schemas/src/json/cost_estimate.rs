@@ -1,4 +1,4 @@
-//! What a schema may cost, judged by its text before it is compiled.
+//! What a schema may cost, estimated from its text before it is compiled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(super) struct CostEstimate {
     /// The documents, and the subschemas with an `$id`.
     pub(super) resource_count: usize,
     references: usize,
-    /// The references that `jsonschema` may follow to another place than we do.
+    /// The references that `jsonschema` may follow to another target than we do.
     doubtful_references: usize,
     /// An `$id` within a document changes the meaning of each reference below it.
     has_inner_id: bool,
@@ -63,15 +63,19 @@ pub(super) struct CostEstimate {
 impl CostEstimate {
     pub(super) fn of<'a>(roots: impl Iterator<Item = Node<'a>>, budget: &Budget) -> Result<Self, InvalidSchema> {
         let mut estimate = Self::default();
-        roots.for_each(|root| estimate.add(root, true));
+        for root in roots {
+            estimate.add(root);
+        }
         if estimate.patterns > PATTERNS_MAX {
             return Err(InvalidSchema::new(format_args!("it has more than {PATTERNS_MAX} patterns")));
         }
+
         let bytes_max = estimate.pattern_bytes_max();
         for text in std::mem::take(&mut estimate.pattern_texts) {
             let pattern = Pattern::new(&text, PatternCost::of(&text, bytes_max, budget)?, bytes_max);
             estimate.by_text.insert(text, Arc::new(pattern));
         }
+
         // For a target in a long chain, `jsonschema` copies the list of the targets that lead to it.
         budget.spend(estimate.targets.len().saturating_pow(2).saturating_mul(8))?;
         // It also searches each value among the subschemas with another draft.
@@ -79,7 +83,8 @@ impl CostEstimate {
         Ok(estimate)
     }
 
-    fn add(&mut self, node: Node<'_>, is_root: bool) {
+    fn add(&mut self, node: Node<'_>) {
+        let is_root = node.is_root();
         let text = |keyword: &str| node.value.get(keyword).and_then(Value::as_str);
         let names = node.get("patternProperties").into_iter().flat_map(Node::members).map(|(name, _)| name);
         for pattern in text("pattern").into_iter().chain(names) {
@@ -91,29 +96,34 @@ impl CostEstimate {
             self.unicode_patterns += usize::from(escapes(|letter| matches!(letter, b'p' | b'P')));
             self.pattern_texts.insert(pattern.to_owned());
         }
+
         let is_pointer =
             |reference: &str| reference.split_once('#').is_none_or(|(_, it)| it.is_empty() || it.starts_with('/'));
-        let unfollowed = text("$ref").filter(|it| !is_pointer(it) || node.target().is_none());
+        let unfollowed = text("$ref").filter(|reference| !is_pointer(reference) || node.target().is_none());
         let doubtful = [unfollowed, text("$dynamicRef"), text("$recursiveRef")].iter().flatten().count();
         self.doubtful_references += doubtful;
         self.references += doubtful.max(text("$ref").is_some().into());
         self.in_place += doubtful + node.in_place().count();
         self.has_draft_4 |= text("$schema").is_some_and(|draft| draft.contains("draft-04"));
-        let ids = [text("$id"), text("id").filter(|_| self.has_draft_4)];
+        let ids = [text("$id"), if self.has_draft_4 { text("id") } else { None }];
         self.has_inner_id |= !is_root && ids.iter().flatten().any(|id| !id.starts_with('#'));
         self.id_bytes_max = ids.iter().flatten().map(|id| id.len()).fold(self.id_bytes_max, usize::max);
         self.resource_count += usize::from(is_root || ids.iter().flatten().any(|id| !id.starts_with('#')));
-        self.document_bytes += if is_root { copy_bytes(node.value) } else { 0 };
+        if is_root {
+            self.document_bytes += copy_bytes(node.value);
+        }
         self.inner_drafts += usize::from(!is_root && text("$schema").is_some());
         self.add_hidden_work(node);
         let items = node.value.as_array().into_iter().flatten().map(|item| node.within(item));
-        node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner, false));
+        node.members().map(|(_, inner)| inner).chain(items).for_each(|inner| self.add(inner));
     }
 
     fn add_hidden_work(&mut self, node: Node<'_>) {
         let Some(members) = node.value.as_object() else { return };
-        let says_something = |it: &Value| !it.is_array() && !it.is_object() || children(it).next().is_some();
-        let reads = |it: &Node<'_>| READING.iter().any(|keyword| it.value.get(keyword).is_some_and(says_something));
+        let says_something =
+            |value: &Value| !value.is_array() && !value.is_object() || children(value).next().is_some();
+        let reads =
+            |schema: &Node<'_>| READING.iter().any(|keyword| schema.value.get(keyword).is_some_and(says_something));
         self.blind += node.in_place().filter(|it| !reads(it)).count();
         self.parses_strings |= members.get("contentMediaType").is_some_and(|it| it == "application/json");
         self.divides |= members.contains_key("multipleOf");
@@ -124,7 +134,8 @@ impl CostEstimate {
             self.target_bytes += copy_bytes(target.value);
         }
         let patterned = node.get("patternProperties");
-        self.name_patterns.extend(patterned.map(|it| it.members().map(|(text, _)| text.to_owned()).collect()));
+        self.name_patterns
+            .extend(patterned.map(|patterns| patterns.members().map(|(text, _)| text.to_owned()).collect()));
     }
 
     /// Whether `jsonschema` may compile or copy a subschema of a single document more than once.
@@ -194,7 +205,8 @@ mod tests {
     fn ring(keyword: &str, length: usize) -> String {
         let next = |number: usize| format!("{{'{keyword}':'https://s.example/{number}.json'}}");
         let step = |it: usize| format!("'{it}':{{'$id':'{it}.json','anyOf':[{},{{'type':'null'}}]}}", next(it + 1));
-        let (steps, last) = (joined(length, ",", step), format!("'end':{{'$id':'{length}.json','items':{}}}", next(0)));
+        let steps = joined(length, ",", step);
+        let last = format!("'end':{{'$id':'{length}.json','items':{}}}", next(0));
         let head = "'$schema':'https://json-schema.org/draft/2020-12/schema','$id':'https://s.example/root.json'";
         format!("{{{head},'$defs':{{{steps},{last}}},'allOf':[{}]}}", next(0))
     }

@@ -54,7 +54,8 @@ impl Documents {
     /// Also returns the most subschemas that apply to one value.
     pub(super) fn parse(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<(Self, Applied), InvalidSchema> {
         let parse = |Import { name, text }| {
-            let (value, mut named) = (serde_json::from_str(text).map_err(Mismatch::no_json)?, BTreeMap::new());
+            let value = serde_json::from_str(text).map_err(Mismatch::no_json)?;
+            let mut named = BTreeMap::new();
             compile_cost::spend_on_text(&value, name.len(), budget)?;
             find_names(&value, &mut Vec::new(), &mut named)?;
             let pointer_bytes_max = named.values().map(String::len).max().unwrap_or(0);
@@ -65,6 +66,7 @@ impl Documents {
                 pointer_bytes_max,
             })
         };
+
         let all = std::iter::once(Import { name: "", text }).chain(imports.iter().copied());
         let documents = Self(all.map(parse).collect::<Result<_, _>>().map_err(InvalidSchema::new)?);
         let mut counts = BTreeMap::new();
@@ -86,8 +88,9 @@ impl Documents {
         let address = address.trim_start_matches("./");
         let ends_with = |long: &str, short: &str| long.strip_suffix(short).is_some_and(|it| it.ends_with('/'));
         let imports = || self.0[1..].iter();
-        let exact = imports().find(|it| it.name == address || it.named.contains_key(address));
-        let near = imports().filter(|it| ends_with(address, &it.name) || ends_with(&it.name, address));
+        let exact = imports().find(|document| document.name == address || document.named.contains_key(address));
+        let near =
+            imports().filter(|document| ends_with(address, &document.name) || ends_with(&document.name, address));
         exact.or_else(|| near.max_by_key(|it| it.name.len()))
     }
 }
@@ -118,7 +121,12 @@ impl<'a> Node<'a> {
         self.value.as_object().into_iter().flatten().map(move |(name, value)| (name.as_str(), self.within(value)))
     }
 
-    /// Stands for it in a table.
+    /// Whether it is a whole document.
+    pub(super) fn is_root(self) -> bool {
+        std::ptr::eq(self.value, &self.document.value)
+    }
+
+    /// Its address in memory, which serves as its key in maps and sets.
     pub(super) fn address(self) -> usize {
         std::ptr::from_ref(self.value).addr()
     }
@@ -187,15 +195,21 @@ impl<'a> Node<'a> {
             // The later passes over the documents look up the target again.
             budget.spend(4 * self.lookup_steps()).ok()?;
         }
+
         let mut own = Applied { count: 1, height: 1 };
         for node in self.in_place() {
-            let inner = node.measure(Some(depth + 1).filter(|depth| *depth <= DEPTH_MAX)?, counts, budget)?;
+            if depth >= DEPTH_MAX {
+                return None;
+            }
+            let inner = node.measure(depth + 1, counts, budget)?;
             own = Applied { count: own.count + inner.count, height: own.height.max(inner.height + 1) };
             if own.count > APPLIED_MAX || own.height > DEPTH_MAX {
                 return None;
             }
         }
-        counts.extend((own.count > 1).then(|| (self.address(), own)));
+        if own.count > 1 {
+            counts.insert(self.address(), own);
+        }
         Some(own)
     }
 }
@@ -209,6 +223,7 @@ fn find_names(value: &Value, path: &mut Vec<String>, named: &mut BTreeMap<String
     for name in id.into_iter().chain(text("$anchor").map(|anchor| format!("#{anchor}"))) {
         named.entry(name).or_insert_with(|| path.iter().flat_map(|step| ["/", step]).collect());
     }
+
     let members =
         value.as_object().into_iter().flatten().map(|(name, it)| (name.replace('~', "~0").replace('/', "~1"), it));
     let items = value.as_array().into_iter().flatten().enumerate().map(|(index, it)| (index.to_string(), it));

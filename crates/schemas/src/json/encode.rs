@@ -9,7 +9,7 @@ use super::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::mismatch::Mismatch;
 use crate::numbers::{BigInteger, not_a_number};
-use crate::row::{Cell, Member, RowRules, separate, write_json, write_name};
+use crate::row::{Cell, Member, QuotedNumbers, RowRules, separate, write_json, write_name};
 
 impl JsonSchema {
     pub(crate) fn has_property(&self, name: &str, budget: &Budget) -> bool {
@@ -24,9 +24,10 @@ impl JsonSchema {
         json: &mut Vec<u8>,
     ) -> Result<(), Mismatch> {
         let start = json.len();
-        match rules.is_csv || rules.drops_extra {
-            true => ValueSchemas::of([self.documents.root()], budget).write(row, rules, json)?,
-            false => row.write(json),
+        if rules.is_csv || rules.drops_extra {
+            ValueSchemas::of([self.documents.root()], budget).write(row, rules, json)?;
+        } else {
+            row.write(json);
         }
         budget.check()?;
         self.check(&json[start..])
@@ -48,10 +49,14 @@ impl ValueSchemas<'_> {
             }
             Cell::Text(_) if rules.is_csv && !self.types.meets(Types::STRING) => match rules.embedded(cell) {
                 Some(inner) => self.write(&inner, rules.of_embedded(), json)?,
-                None if let Some(flag) = rules.flag(cell).ok().filter(|_| self.types.meets(Types::BOOLEAN)) => {
+                None if self.types.meets(Types::BOOLEAN)
+                    && let Ok(flag) = rules.flag(cell) =>
+                {
                     write_json(&flag, json);
                 }
-                None if self.types.meets(Types::NUMBER) => json.extend(number(&rules.digits(cell, true)?)?.bytes()),
+                None if self.types.meets(Types::NUMBER) => {
+                    json.extend(number(&rules.digits(cell, QuotedNumbers::Accepted)?)?.bytes())
+                }
                 None => cell.write(json),
             },
             _ => cell.write(json),
@@ -64,19 +69,23 @@ impl ValueSchemas<'_> {
             && self.keyword("patternProperties").is_none();
         json.push(b'{');
         for Member { name, cell } in members {
-            let place = self.property(name);
+            let property = self.property(name);
             self.budget.check()?;
-            if is_closed && place.nodes.is_empty() {
+            if is_closed && property.nodes.is_empty() {
                 rules.extra(name)?;
                 continue;
             }
-            let is_text = matches!(cell, Cell::Text(_)) && place.types.meets(Types::STRING);
+            let is_text = matches!(cell, Cell::Text(_)) && property.types.meets(Types::STRING);
             if !rules.is_csv || !cell.is_blank() || is_text {
                 write_name(name, json);
-                place.write(cell, rules, json).map_err(|it| it.within(name))?;
-            } else if let Some(value) =
-                place.types.meets(Types::NULL).then_some(&Value::Null).or(place.keyword("default"))
-            {
+                property.write(cell, rules, json).map_err(|mismatch| mismatch.within(name))?;
+                continue;
+            }
+
+            // An empty field of CSV is null, or else its default, or else left out.
+            let default = property.keyword("default");
+            let substitute = if property.types.meets(Types::NULL) { Some(&Value::Null) } else { default };
+            if let Some(value) = substitute {
                 write_name(name, json);
                 // The check parses each copy of a default.
                 self.budget.spend(copy_bytes(value))?;

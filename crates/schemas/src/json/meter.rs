@@ -23,7 +23,7 @@ const IDENTITY_STEPS: usize = 12;
 
 thread_local! {
     static SPENT: Cell<usize> = const { Cell::new(0) };
-    static PRICES: Cell<StepCosts> = Cell::default();
+    static STEP_COSTS: Cell<StepCosts> = Cell::default();
 }
 
 /// The steps for work that follows a read, and that the meter cannot see.
@@ -56,7 +56,7 @@ pub(super) fn run<T>(check: impl FnOnce() -> T) -> Result<T, Mismatch> {
 }
 
 pub(super) fn set_step_costs(step_costs: StepCosts) {
-    PRICES.set(step_costs);
+    STEP_COSTS.set(step_costs);
 }
 
 pub(super) fn spent() -> usize {
@@ -66,7 +66,7 @@ pub(super) fn spent() -> usize {
 /// Pays for one read with so many steps.
 #[inline]
 pub(super) fn spend(steps: usize) {
-    let spent = steps.saturating_add(SPENT.get() + PRICES.get().read);
+    let spent = steps.saturating_add(SPENT.get() + STEP_COSTS.get().read);
     if spent > VALUE_STEPS_MAX {
         stop(Exhausted(VALUE_STEPS_MAX));
     }
@@ -119,12 +119,12 @@ impl<'a> Node<'a, Metered> for Counted<&'a Value> {
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let bytes = self.0.as_str().map_or(0, str::len);
-        spend(1 + bytes / 32 + bytes * PRICES.get().string_byte);
+        spend(1 + bytes / 32 + bytes * STEP_COSTS.get().string_byte);
         self.0.as_str().map(Cow::Borrowed)
     }
 
     fn as_number(&self) -> Option<&'a Number> {
-        spend(1 + PRICES.get().number);
+        spend(1 + STEP_COSTS.get().number);
         Value::as_number(self.0)
     }
 
@@ -166,7 +166,9 @@ impl<'a> Object<'a, Metered> for Counted<&'a Map<String, Value>> {
 
     fn get(&self, name: &String) -> Option<Self::Node> {
         spend(2 + name.len() / 32);
-        Map::get(self.0, name).inspect(|_| spend(PRICES.get().child)).map(Counted)
+        let value = Map::get(self.0, name)?;
+        spend(STEP_COSTS.get().child);
+        Some(Counted(value))
     }
 
     fn members(&self) -> Self::MembersIter {
@@ -179,7 +181,7 @@ impl<'a> Iterator for Counted<serde_json::map::Iter<'a>> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.0.next()?;
-        let step_costs = PRICES.get();
+        let step_costs = STEP_COSTS.get();
         spend(
             2 + step_costs.child
                 + step_costs.name
@@ -214,6 +216,8 @@ impl<'a> Iterator for Counted<std::slice::Iter<'a, Value>> {
     type Item = Counted<&'a Value>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().inspect(|_| spend(1 + PRICES.get().child)).map(Counted)
+        let item = self.0.next()?;
+        spend(1 + STEP_COSTS.get().child);
+        Some(Counted(item))
     }
 }

@@ -63,8 +63,10 @@ impl Pattern {
 
 impl<'i> Keyword<'i, Metered> for Arc<Pattern> {
     fn validate(&self, value: Counted<&'i Value>) -> Result<(), ValidationError<'i>> {
-        let mismatch = || ValidationError::custom(format!("the value does not match \"{}\"", self.text));
-        self.matches(value.0).then_some(()).ok_or_else(mismatch)
+        if !self.matches(value.0) {
+            return Err(ValidationError::custom(format!("the value does not match \"{}\"", self.text)));
+        }
+        Ok(())
     }
 
     fn is_valid(&self, value: Counted<&'i Value>) -> bool {

@@ -1,4 +1,4 @@
-//! What a pattern may cost, judged by its syntax.
+//! What a pattern may cost, estimated from its syntax.
 
 use fancy_regex::{Assertion, Expr, LookAround};
 
@@ -69,6 +69,7 @@ impl PatternCost {
         let Ok(tree) = Expr::parse_tree(&translated) else { return Ok(Self::default()) };
         let cost = Self::of_part(&tree.expr, Start::Many)?;
         let automaton = cost.states.saturating_mul(STATE_STEPS).min(bytes_max);
+
         // A search keeps the positions of all groups for each state.
         budget.spend(automaton.saturating_mul(1 + cost.groups / 2))?;
         budget.spend(cost.folded_classes.saturating_mul(FOLDED_CLASS_STEPS))?;
@@ -149,7 +150,7 @@ impl PatternCost {
             backtracks: self.backtracks || other.backtracks,
             rescans: self.rescans || other.rescans,
             loop_depth: self.loop_depth.max(other.loop_depth),
-            length: self.length.filter(|_| self.length == other.length),
+            length: if self.length == other.length { self.length } else { None },
             longest: self.longest.and_then(|longest| Some(longest.max(other.longest?))),
             states: self.states.saturating_add(other.states),
             groups: self.groups + other.groups,
@@ -166,14 +167,15 @@ impl PatternCost {
             Start::Few(count) if has_fixed_length => count.min(copies),
             _ => copies,
         };
+
         let is_long = most > SHORT_REPETITION_MAX;
         let own_loop = u32::from(is_long);
         Self {
             width: self.width.max(1).saturating_mul(active),
             rescans: self.rescans || is_long && start != Start::One,
-            longest: self.longest.filter(|_| most != usize::MAX).and_then(|longest| longest.checked_mul(most)),
+            longest: if most == usize::MAX { None } else { self.longest.and_then(|longest| longest.checked_mul(most)) },
             loop_depth: if self.backtracks { self.loop_depth + own_loop } else { self.loop_depth.max(own_loop) },
-            length: self.length.filter(|_| least == most).and_then(|length| length.checked_mul(least)),
+            length: if least == most { self.length.and_then(|length| length.checked_mul(least)) } else { None },
             states: self.states.saturating_mul(copies),
             ..self
         }

@@ -35,6 +35,7 @@ pub(super) fn spend(node: Node<'_>, budget: &Budget) -> Result<usize, Exhausted>
         late_steps = names.saturating_mul(NAME_STEPS + names / 8);
         budget.spend(late_steps)?;
     }
+
     for branches in ["anyOf", "oneOf"].into_iter().filter_map(list).filter(|it| it.each().count() >= BRANCHES_MIN) {
         spend_on_choice(branches, budget)?;
     }
@@ -76,6 +77,7 @@ fn spend_on_choice(branches: Node<'_>, budget: &Budget) -> Result<(), Exhausted>
             }
         }
     }
+
     let count = branches.each().count();
     let table_steps = |listed: &PropertyUse| {
         let open = count.saturating_sub(listed.branch_count) * (8 + listed.negated_steps / 8);

@@ -35,7 +35,8 @@ fn blanks_never_count_and_the_order_of_keys_only_without_normalizing() {
 
 #[test]
 fn a_wider_schema_reads_a_narrower_one_and_not_the_reverse() {
-    let (mut table, closed) = (Table::default(), "'additionalProperties':false");
+    let mut table = Table::default();
+    let closed = "'additionalProperties':false";
     let list = |of| format!("'properties':{{'next':{{'$ref':'#'}},'v':{{'type':'{of}'}}}}");
     for (wider, narrower, named) in [
         ("'maxLength':9", "'maxLength':5", "`maxLength`"),
@@ -71,7 +72,8 @@ fn a_wider_schema_reads_a_narrower_one_and_not_the_reverse() {
 
 #[test]
 fn defaults_policies_and_keywords_that_are_not_compared() {
-    let (mut table, added) = (Table::default(), "{'properties':{'a':{'type':'string'}}}");
+    let mut table = Table::default();
+    let added = "{'properties':{'a':{'type':'string'}}}";
     let negated = |of| format!("{{'not':{{'$ref':'#/$defs/a'}},'$defs':{{'a':{{'type':'{of}'}}}}}}");
     let patterned = "'additionalProperties':false,'patternProperties':{'^a':{'type':'integer'}}";
     for (reader, writer, is_lenient, wanted) in [
@@ -139,7 +141,8 @@ fn a_reference_is_found_by_its_name_and_compared() {
     for (id, name) in [("", "a.json"), ("'$id':'https://example.invalid/s/own.json',", "a.json"), ("", "urn:shop:a")] {
         let own = format!("{{{id}'properties':{{'a':{{'$ref':'{name}#/$defs/a'}}}}}}");
         let with = |of| compile(Json, &own, &[[name, &format!("{{'$defs':{{'a':{{'type':'{of}'}}}}}}")]]).unwrap();
-        let (wide, narrow) = (with("number"), with("integer"));
+        let wide = with("number");
+        let narrow = with("integer");
         assert_eq!(round_trip(&wide, "{'a':'1.5'}", CSV).unwrap(), "{'a':1.5}");
         assert!(encode(&narrow, "{'a':1.5}", JSON).is_err());
         assert_eq!(
@@ -256,7 +259,8 @@ fn a_deep_value_of_a_schema_with_a_chain_at_each_level_fits_the_stack() {
     bounded(|| {
         let links = joined(45, ",", |at| format!("'{at}':{{'anyOf':[{{'$ref':'#/$defs/{}'}}]}}", at + 1));
         let text = format!("{{'$ref':'#/$defs/0','$defs':{{{links},'45':{{'type':'array','items':{{'$ref':'#'}}}}}}}}");
-        let (mut table, chained) = (Table::default(), schema(Json, &text));
+        let mut table = Table::default();
+        let chained = schema(Json, &text);
         for (depth, innermost, wanted) in [(11, "", FITS), (2, "1", "anyOf"), (10, "1", "not fit"), (99, "", "10 deep")]
         {
             table.verdict(depth, encode(&chained, &nested("[", innermost, "]", depth), CSV), wanted);
@@ -290,7 +294,8 @@ fn the_columns_of_a_schema_that_doubles_at_each_level_get_their_types() {
 #[test]
 fn nesting_items_and_backtracking_are_bounded() {
     bounded(|| {
-        let (mut table, list) = (Table::default(), schema(Json, "{'items':{'$ref':'#'}}"));
+        let mut table = Table::default();
+        let list = schema(Json, "{'items':{'$ref':'#'}}");
         for (depth, wanted) in [(99, FITS), (102, "100 deep"), (10_000, "recursion limit")] {
             table.verdict(depth, compile(Json, &nested("{'items':", "{}", "}", depth), &[]), wanted);
             table.verdict(depth, check(&list, nested("[", "1", "]", depth).as_bytes()), wanted);

@@ -15,7 +15,10 @@ pub(super) struct UniqueItems(pub(super) bool);
 
 impl<'i> Keyword<'i> for UniqueItems {
     fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
-        self.is_valid(value).then_some(()).ok_or_else(|| ValidationError::custom("the value has non-unique elements"))
+        if !self.is_valid(value) {
+            return Err(ValidationError::custom("the value has non-unique elements"));
+        }
+        Ok(())
     }
 
     fn is_valid(&self, value: &'i Value) -> bool {
@@ -58,12 +61,16 @@ impl Hash for Item<'_> {
             }
             Value::Array(items) => {
                 items.len().hash(state);
-                items.iter().for_each(|item| Item(item).hash(state));
+                for item in items {
+                    Item(item).hash(state);
+                }
             }
             // The members are sorted by name.
             Value::Object(members) => {
                 members.len().hash(state);
-                members.iter().for_each(|(name, inner)| (name, Item(inner)).hash(state));
+                for (name, inner) in members {
+                    (name, Item(inner)).hash(state);
+                }
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What a JSON Schema says about one place in a value, whatever references and choices lead there.
+//! What a JSON Schema says about one part of a value, whatever references and choices lead there.
 
 use std::collections::BTreeSet;
 
@@ -14,25 +14,25 @@ pub(super) struct ValueSchemas<'a> {
     /// All schemas that may apply to it.
     pub(super) nodes: Vec<Node<'a>>,
     pub(super) types: Types,
-    /// When it is exhausted, each further place says nothing about its value.
+    /// When it is exhausted, no schemas are found for further parts of the value.
     pub(super) budget: &'a Budget,
 }
 
 impl<'a> ValueSchemas<'a> {
     pub(super) fn of(schemas: impl IntoIterator<Item = Node<'a>>, budget: &'a Budget) -> Self {
-        let mut place = Self { nodes: Vec::new(), types: Types::NONE, budget };
+        let mut found = Self { nodes: Vec::new(), types: Types::NONE, budget };
         for schema in schemas {
             let Ok(parts) = schema.parts(|steps| budget.spend(steps)) else { break };
             let choices = parts.iter().filter_map(|part| part.get("anyOf").or(part.get("oneOf")));
             let chosen = Self::of(Vec::from_iter(choices.flat_map(Node::each)), budget);
-            place.types = place.types.or(Types::of(&parts).and(chosen.types));
-            place.nodes.extend(parts.into_iter().chain(chosen.nodes));
+            found.types = found.types.or(Types::of(&parts).and(chosen.types));
+            found.nodes.extend(parts.into_iter().chain(chosen.nodes));
         }
         // Otherwise two branches with the same `$ref` would double the nodes at each level of a row.
-        budget.count(4 * place.nodes.len());
+        budget.count(4 * found.nodes.len());
         let mut seen = BTreeSet::new();
-        place.nodes.retain(|node| seen.insert(node.address()));
-        if place.nodes.is_empty() { Self { types: Types::ALL, ..place } } else { place }
+        found.nodes.retain(|node| seen.insert(node.address()));
+        if found.nodes.is_empty() { Self { types: Types::ALL, ..found } } else { found }
     }
 
     fn paid_nodes(&self) -> impl Iterator<Item = &Node<'a>> {
@@ -57,18 +57,24 @@ impl<'a> ValueSchemas<'a> {
         let properties = || self.nodes.iter().filter_map(|node| node.get("properties"));
         let Some(first) = properties().chain(self.nodes.iter().copied()).next() else { return DataType::Json };
         let is = |types: Types| self.types.or(Types::NULL) == types.or(Types::NULL);
-        walk.enter(first.address(), |walk| match () {
-            () if is(Types::BOOLEAN) => DataType::Boolean,
-            () if is(Types::INTEGER) => DataType::Long,
-            () if is(Types::NUMBER) => DataType::Double,
-            () if is(Types::STRING) => DataType::Text,
-            () if is(Types::ARRAY) => DataType::List(self.item().data_type(walk).into()),
-            // Many schemas have `properties` without `type`.
-            () if is(Types::OBJECT) || is(Types::ALL) => {
+        walk.enter(first.address(), |walk| {
+            if is(Types::BOOLEAN) {
+                DataType::Boolean
+            } else if is(Types::INTEGER) {
+                DataType::Long
+            } else if is(Types::NUMBER) {
+                DataType::Double
+            } else if is(Types::STRING) {
+                DataType::Text
+            } else if is(Types::ARRAY) {
+                DataType::List(self.item().data_type(walk).into())
+            } else if is(Types::OBJECT) || is(Types::ALL) {
+                // Many schemas have `properties` without `type`.
                 let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
                 DataType::record(names.into_iter().map(|name| (name, self.property(name).data_type(walk))))
+            } else {
+                DataType::Json
             }
-            () => DataType::Json,
         })
     }
 }

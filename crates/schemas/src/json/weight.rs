@@ -36,7 +36,7 @@ pub(super) fn is_quick(root: Node<'_>, estimate: &CostEstimate, budget: &Budget)
             }
         }
         // `unevaluatedProperties` and `unevaluatedItems` apply the other subschemas once more.
-        let repeats = nodes.iter().filter(|it| it.value.as_object().is_some_and(repeats_work)).count();
+        let repeats = nodes.iter().filter(|node| node.value.as_object().is_some_and(repeats_work)).count();
         total += weight;
         if weight * (1 + repeats) > ITEM_WEIGHT_MAX || total > SEARCH_WEIGHT_MAX {
             return false;

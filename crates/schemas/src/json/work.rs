@@ -18,9 +18,11 @@ const STEP_BYTES: usize = 512;
 
 /// The deepest value for a schema in which so many subschemas for one value name each other in a row.
 pub(super) fn depth_max(chain_length: usize) -> Result<usize, InvalidSchema> {
-    let depth = Some((OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX)).filter(|depth| *depth > 0);
-    depth
-        .ok_or_else(|| InvalidSchema::new("too many references use an `$id`, an anchor or `$dynamicRef`: use pointers"))
+    let depth = (OPEN_SCHEMAS_MAX / chain_length).min(DEPTH_MAX);
+    if depth == 0 {
+        return Err(InvalidSchema::new("too many references use an `$id`, an anchor or `$dynamicRef`: use pointers"));
+    }
+    Ok(depth)
 }
 
 /// Refuses a text with too many items before they take memory. An item follows a comma or an opening bracket.
@@ -49,12 +51,21 @@ pub(super) fn check_long_text(text: &[u8]) -> Result<(), Mismatch> {
 /// Whether an object in this JSON has a name twice. Readers differ in the member that they take. A name that
 /// makes `serde_json` unwrap its object counts too.
 pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
-    let (mut colons, mut rest) = (0, text);
-    while let Some(quote) = rest.iter().inspect(|it| colons += usize::from(**it == b':')).position(|it| *it == b'"') {
-        if is_private_name(&rest[quote..]) {
+    // Each member in the text has one colon outside of strings, and parsing keeps only one member for each name.
+    let mut colons = 0;
+    let mut rest = text;
+    while let [byte, after @ ..] = rest {
+        if *byte != b'"' {
+            colons += usize::from(*byte == b':');
+            rest = after;
+            continue;
+        }
+        if is_private_name(rest) {
             return true;
         }
-        rest = &rest[quote + 1..];
+
+        // Skips to the end of the string.
+        rest = after;
         while let Some(at) = memchr::memchr2(b'"', b'\\', rest) {
             let is_end = rest[at] == b'"';
             rest = rest.get(at + if is_end { 1 } else { 2 }..).unwrap_or_default();
@@ -133,6 +144,7 @@ fn visit(schema: Node<'_>, value: &Value, depth: usize, steps: &mut usize) -> bo
     if *steps > SEARCH_STEPS_MAX || depth > SEARCH_DEPTH_MAX || is_unknown {
         return false;
     }
+
     let all = |keywords: &'static [&str]| keywords.iter().filter_map(move |keyword| schema.get(keyword));
     let mut fits = |schema, value: &Value| visit(schema, value, depth + 1, steps);
     schema.in_place().all(|it| fits(it, value))
@@ -140,14 +152,15 @@ fn visit(schema: Node<'_>, value: &Value, depth: usize, steps: &mut usize) -> bo
             Value::Object(members) => members.iter().all(|(name, inner)| {
                 let named = schema.get("properties").and_then(|it| it.get(name));
                 let patterned = all(&["patternProperties"]).flat_map(Node::members).map(|(_, it)| it);
-                let others = all(&["additionalProperties", "unevaluatedProperties"]).filter(|_| named.is_none());
+                let others =
+                    if named.is_none() { all(&["additionalProperties", "unevaluatedProperties"]) } else { all(&[]) };
                 named.into_iter().chain(patterned).chain(others).all(|it| fits(it, inner))
                     && all(&["propertyNames"]).all(|it| fits(it, &Value::from(name.as_str())))
             }),
             Value::Array(items) => items.iter().enumerate().all(|(index, inner)| {
                 let lists = all(&["items", "prefixItems", "additionalItems", "unevaluatedItems", "contains"]);
-                let mut own = lists.filter_map(|it| {
-                    if it.value.is_array() { Some(it.within(it.value.get(index)?)) } else { Some(it) }
+                let mut own = lists.filter_map(|list| {
+                    if list.value.is_array() { Some(list.within(list.value.get(index)?)) } else { Some(list) }
                 });
                 own.all(|it| fits(it, inner))
             }),

@@ -59,9 +59,15 @@ struct OpenMessage {
     depth: usize,
 }
 
+/// The messages of a file and of its imports.
+pub(super) struct FileLayouts {
+    pub(super) layouts: Vec<Layout>,
+    /// The messages at the top of the file itself.
+    pub(super) outermost: Vec<RecordType>,
+}
+
 impl Layout {
-    /// The layouts of all messages, and which of them are at the top of the file.
-    pub(super) fn of_all(file: &FileDescriptor) -> (Vec<Self>, Vec<RecordType>) {
+    pub(super) fn of_all(file: &FileDescriptor) -> FileLayouts {
         let all = Vec::from_iter(file.parent_pool().all_messages());
         let positions = BTreeMap::from_iter(all.iter().map(MessageDescriptor::full_name).zip(0..));
         let record = |message: MessageDescriptor| RecordType(positions[message.full_name()]);
@@ -83,21 +89,27 @@ impl Layout {
                 rank: None,
             }
         };
+
         let layout = |descriptor: &MessageDescriptor| {
             let mut fields =
-                Vec::from_iter(descriptor.fields().map(|it| field(it.field_descriptor_proto(), it.kind())));
-            fields.extend(descriptor.extensions().map(|it| field(it.field_descriptor_proto(), it.kind())));
+                Vec::from_iter(descriptor.fields().map(|own| field(own.field_descriptor_proto(), own.kind())));
+            fields.extend(
+                descriptor.extensions().map(|extension| field(extension.field_descriptor_proto(), extension.kind())),
+            );
             fields.sort_by_key(|field| field.number);
             let required = Vec::from_iter((0..fields.len()).filter(|at| fields[*at].label == Label::Required));
-            required.iter().zip(0..).for_each(|(at, rank)| fields[*at].rank = Some(rank));
+            for (at, rank) in required.iter().zip(0..) {
+                fields[*at].rank = Some(rank);
+            }
             let nested = descriptor.child_messages().map(record).collect();
             Self { descriptor: descriptor.clone(), nested, fields, required }
         };
-        (all.iter().map(layout).collect(), file.messages().map(record).collect())
+        FileLayouts { layouts: all.iter().map(layout).collect(), outermost: file.messages().map(record).collect() }
     }
 
     #[inline]
     fn position_of(&self, number: u64) -> Result<usize, Mismatch> {
+        // Most messages number their fields from 1 without a gap, which saves the search.
         let usual = usize::try_from(number).unwrap_or(0).wrapping_sub(1);
         if self.fields.get(usual).is_some_and(|field| field.number == number) {
             return Ok(usual);
@@ -112,6 +124,7 @@ impl Protobuf {
         self.pass(&mut Input(value), OpenMessage { record, group: None, depth: 0 }, &mut Items::default())
     }
 
+    /// Reads past the fields of one message or group.
     fn pass(&self, input: &mut Input<'_>, within: OpenMessage, items: &mut Items) -> Result<(), Mismatch> {
         let layout = &self.layouts[within.record.0];
         let mut is_seen = if layout.required.is_empty() { Vec::new() } else { vec![false; layout.required.len()] };
@@ -123,11 +136,13 @@ impl Protobuf {
             }
             let position = layout.position_of(tag >> 3)?;
             let field = &layout.fields[position];
-            self.pass_field(field, tag & 7, input, within.depth, items).map_err(|it| it.within(&field.name))?;
+            self.pass_field(field, tag & 7, input, within.depth, items)
+                .map_err(|mismatch| mismatch.within(&field.name))?;
             if let Some(rank) = field.rank {
                 is_seen[rank as usize] = true;
             }
         }
+
         match is_seen.iter().position(|is_seen| !is_seen).map(|rank| &layout.fields[layout.required[rank]]) {
             Some(field) => Err(Mismatch::new("it is required, and missing").within(&field.name)),
             None => Ok(()),

@@ -21,21 +21,24 @@ struct Oneofs<'a> {
 
 impl Protobuf {
     pub(crate) fn reads(&self, writer: &Self) -> Result<(), Mismatch> {
-        let (own, other) = (self.file.package_name(), writer.file.package_name());
+        let own = self.file.package_name();
+        let other = writer.file.package_name();
         if own != other {
             return Err(Mismatch::new(format_args!("the package is `{own}`, not `{other}`")));
         }
+
         let mut open = Vec::new();
         let messages = writer.layouts.iter().map(|layout| &layout.descriptor);
-        for message in messages.filter(|it| it.parent_file() == writer.file && !it.is_map_entry()) {
+        for message in messages.filter(|message| message.parent_file() == writer.file && !message.is_map_entry()) {
             let missing = || Mismatch::new(format_args!("the message `{}` is missing", message.full_name()));
             let reader = self.file.parent_pool().get_message_by_name(message.full_name()).ok_or_else(missing)?;
             open.push(Pair { reader, writer: message.clone() });
         }
+
         let mut done = BTreeSet::new();
         while let Some(pair) = open.pop() {
             if done.insert(pair.writer.full_name().to_owned()) {
-                pair.compare(&mut open).map_err(|it| it.within(pair.writer.full_name()))?;
+                pair.compare(&mut open).map_err(|mismatch| mismatch.within(pair.writer.full_name()))?;
             }
         }
         Ok(())
@@ -45,20 +48,24 @@ impl Protobuf {
 impl Pair {
     /// Adds the messages of its fields to `open`.
     fn compare(&self, open: &mut Vec<Self>) -> Result<(), Mismatch> {
-        let is_required = |it: &FieldDescriptor| it.cardinality() == Cardinality::Required;
+        let is_required = |field: &FieldDescriptor| field.cardinality() == Cardinality::Required;
         for (own, other) in [(&self.reader, &self.writer), (&self.writer, &self.reader)] {
-            let is_new = |it: &FieldDescriptor| !other.get_field(it.number()).is_some_and(|it| is_required(&it));
+            let is_new =
+                |field: &FieldDescriptor| !other.get_field(field.number()).is_some_and(|field| is_required(&field));
             if let Some(field) = own.fields().filter(is_required).find(is_new) {
                 return Err(Mismatch::new("only one of the versions requires it").within(field.name()));
             }
         }
+
         let names = Oneofs { reader: oneof_names(&self.reader), writer: oneof_names(&self.writer) };
         let mut sources = BTreeMap::new();
         for written in self.writer.fields() {
             let read = self.reader.get_field(written.number());
-            let types = read.as_ref().map_or(Ok(()), |read| compare_types(read, &written, open));
-            let oneofs = |()| names.compare(read.as_ref(), &written, &mut sources);
-            types.and_then(oneofs).map_err(|it| it.within(written.name()))?;
+            let in_field = |mismatch: Mismatch| mismatch.within(written.name());
+            if let Some(read) = &read {
+                compare_types(read, &written, open).map_err(in_field)?;
+            }
+            names.compare(read.as_ref(), &written, &mut sources).map_err(in_field)?;
         }
         Ok(())
     }
@@ -72,7 +79,8 @@ impl Oneofs<'_> {
         written: &FieldDescriptor,
         sources: &mut BTreeMap<String, String>,
     ) -> Result<(), Mismatch> {
-        let name_of = |it: &FieldDescriptor| Some(it.containing_oneof().filter(is_written_out)?.name().to_owned());
+        let name_of =
+            |field: &FieldDescriptor| Some(field.containing_oneof().filter(is_written_out)?.name().to_owned());
         match (read.and_then(name_of), name_of(written)) {
             (now, before) if now == before => Ok(()),
             (_, Some(before)) if self.reader.contains(before.as_str()) => {
@@ -84,8 +92,10 @@ impl Oneofs<'_> {
             (Some(now), before) => {
                 let source = before.unwrap_or_else(|| written.name().to_owned());
                 let is_only = *sources.entry(now.clone()).or_insert_with(|| source.clone()) == source;
-                let several = || Mismatch::new(format_args!("several fields have moved into the oneof `{now}`"));
-                is_only.then_some(()).ok_or_else(several)
+                if !is_only {
+                    return Err(Mismatch::new(format_args!("several fields have moved into the oneof `{now}`")));
+                }
+                Ok(())
             }
             (None, _) => Ok(()),
         }
@@ -102,7 +112,7 @@ pub(super) fn is_written_out(oneof: &OneofDescriptor) -> bool {
 }
 
 fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut Vec<Pair>) -> Result<(), Mismatch> {
-    let is_repeated = |it: &FieldDescriptor| it.cardinality() == Cardinality::Repeated;
+    let is_repeated = |field: &FieldDescriptor| field.cardinality() == Cardinality::Repeated;
     match (read.kind(), written.kind()) {
         (Kind::Message(reader), Kind::Message(writer))
             if read.is_group() == written.is_group()

@@ -92,6 +92,7 @@ impl CompileCost {
             let inner = self.define(oneof.name(), own);
             self.add_options(oneof.options.as_ref().map_or(0, |it| it.uninterpreted_option.len()), inner);
         }
+
         let range_options = message.extension_range.iter().flat_map(|it| &it.options);
         self.add_options(range_options.map(|it| it.uninterpreted_option.len()).sum(), own);
         let reserved = message.reserved_range.iter().map(|it| it.start()..it.end());
@@ -107,16 +108,15 @@ impl CompileCost {
             self.add_options(value.options.as_ref().map_or(0, |it| it.uninterpreted_option.len()), inner);
         }
         self.longest_list = self.longest_list.max(symbols.value.len());
-        let reserved = symbols.reserved_range.iter().map(|it| it.start().min(i32::MAX - 1)..it.end().saturating_add(1));
+        let reserved =
+            symbols.reserved_range.iter().map(|range| range.start().min(i32::MAX - 1)..range.end().saturating_add(1));
         self.add_ranges(reserved.collect(), symbols.value.len(), own);
     }
 
     /// Each number is compared with each range, and gets an error for each range that has it.
     fn add_ranges(&mut self, mut ranges: Vec<Range<i32>>, number_count: usize, scope: Scope) {
-        ranges.retain(|range| {
-            self.steps += DETAIL_STEPS + number_count / 4;
-            !range.is_empty()
-        });
+        self.steps += ranges.len() * (DETAIL_STEPS + number_count / 4);
+        ranges.retain(|range| !range.is_empty());
         ranges.sort_by_key(|range| range.start);
         let overlaps = ranges.windows(2).filter(|pair| pair[1].start < pair[0].end).count();
         self.steps += overlaps * number_count * (DEFINITION_STEPS + scope.bytes);
@@ -139,7 +139,8 @@ pub(super) fn parser_steps(source: &str) -> usize {
                 longest_extendee = longest_extendee.max(name.map(str::len).sum());
             }
             "extensions" => {
-                let ranges = std::iter::from_fn(|| tokens.next_if(|it| !matches!(*it, "[" | ";" | "{" | "]" | "}")));
+                let ranges =
+                    std::iter::from_fn(|| tokens.next_if(|token| !matches!(*token, "[" | ";" | "{" | "]" | "}")));
                 let copies = ranges.filter(|it| *it == ",").count();
                 let mut depth = i32::from(tokens.next_if_eq(&"[").is_some());
                 while depth > 0
@@ -176,9 +177,9 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
             _ if rest.starts_with("/*") => rest[2..].find("*/").map(|at| at + 4),
             quote @ ('"' | '\'') => {
                 let mut is_escaped = false;
-                let is_end = |it| {
-                    let is_end = it == quote && !is_escaped || it == '\n';
-                    is_escaped = it == '\\' && !is_escaped;
+                let is_end = |character| {
+                    let is_end = character == quote && !is_escaped || character == '\n';
+                    is_escaped = character == '\\' && !is_escaped;
                     is_end
                 };
                 rest[1..].find(is_end).map(|at| at + 2)

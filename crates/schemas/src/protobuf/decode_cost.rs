@@ -22,11 +22,13 @@ pub(super) fn spend(
     if depth > DEPTH_MAX + 2 {
         return Err(Mismatch::too_deep());
     }
+
     // The JSON mapping asks for each field, also if it is not set.
-    budget.spend(message.map_or(0, |it| 3 * (it.fields().len() + it.extensions().len())))?;
+    budget.spend(message.map_or(0, |message| 3 * (message.fields().len() + message.extensions().len())))?;
     if !input.0.is_empty() && !message.is_some_and(MessageDescriptor::is_map_entry) {
         budget.spend(MESSAGE_STEPS)?;
     }
+
     let any = message.filter(|it| it.full_name() == "google.protobuf.Any");
     let mut type_url: &[u8] = &[];
     let mut content = Input(&[]);
@@ -54,6 +56,7 @@ pub(super) fn spend(
             (wire_type, _) => skip_number(wire_type, input)?,
         }
     }
+
     let Some(any) = any else { return Ok(()) };
     budget.spend(3 * content.0.len())?;
     let name = str::from_utf8(type_url).ok().and_then(|url| url.rsplit('/').next());

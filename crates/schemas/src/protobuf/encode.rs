@@ -14,7 +14,7 @@ use crate::language::RecordType;
 use crate::limits::VALUE_STEPS_MAX;
 use crate::mismatch::Mismatch;
 use crate::numbers::{float, integer};
-use crate::row::{Cell, Member, RowRules, given_twice};
+use crate::row::{Cell, Member, QuotedNumbers, RowRules, given_twice};
 
 const GOOGLE: &str = "google.protobuf";
 /// Setting a field takes two steps for each other field of its `oneof`.
@@ -52,7 +52,7 @@ impl Protobuf {
         let field = self.layouts[record.0]
             .descriptor
             .fields()
-            .find(|it| !it.supports_presence() && !it.is_list() && !it.is_map());
+            .find(|field| !field.supports_presence() && !field.is_list() && !field.is_map());
         let field =
             field.ok_or_else(|| Mismatch::new("the row sets no field, and an empty value would delete its key"))?;
         let (wire_type, zero_count) = match field.kind() {
@@ -69,10 +69,11 @@ impl Protobuf {
 
 fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Mismatch> {
     if descriptor.package_name() == GOOGLE {
-        return googles(descriptor, cell, rules);
+        return well_known_message(descriptor, cell, rules);
     }
     let Cell::Object(members) = cell else { return Err(cell.is_not("an object")) };
-    let (mut message, mut given) = (DynamicMessage::new(descriptor.clone()), BTreeSet::new());
+    let mut message = DynamicMessage::new(descriptor.clone());
+    let mut given = BTreeSet::new();
     for Member { name, cell } in members {
         let Some(field) = descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name)) else {
             rules.extra(name)?;
@@ -81,8 +82,12 @@ fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> 
         if !given.insert(field.number()) {
             return Err(given_twice(name));
         }
-        let Some(value) = field_value(&field, cell, rules).map_err(|it| it.within(name))? else { continue };
-        if let Some(oneof) = field.containing_oneof().filter(|it| it.fields().any(|it| message.has_field(&it))) {
+        let Some(value) = field_value(&field, cell, rules).map_err(|mismatch| mismatch.within(name))? else { continue };
+
+        // Setting this field would silently clear the other one.
+        if let Some(oneof) = field.containing_oneof()
+            && oneof.fields().any(|other| message.has_field(&other))
+        {
             return Err(Mismatch::new(format_args!("another field of `{}` is given, too", oneof.name())).within(name));
         }
         message.try_set_field(&field, value).map_err(|_| cell.is_not("another type").within(name))?;
@@ -90,7 +95,11 @@ fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> 
     Ok(message)
 }
 
-fn googles(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Mismatch> {
+fn well_known_message(
+    descriptor: &MessageDescriptor,
+    cell: &Cell<'_>,
+    rules: RowRules,
+) -> Result<DynamicMessage, Mismatch> {
     if descriptor.parent_file().name() == "google/protobuf/wrappers.proto" {
         let field = descriptor.get_field(1).ok_or_else(|| cell.is_not(descriptor.name()))?;
         let mut wrapper = DynamicMessage::new(descriptor.clone());
@@ -123,7 +132,7 @@ fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Res
     Ok(Some(match (cell, &kind) {
         (Cell::Object(members), Kind::Message(entry)) if field.is_map() => Value::Map(map(entry, members, rules)?),
         (Cell::List(cells), _) if field.is_list() => {
-            let item = |(index, cell)| single(&kind, cell, rules).map_err(|it| it.within(index));
+            let item = |(index, cell)| single(&kind, cell, rules).map_err(|mismatch| mismatch.within(index));
             Value::List(cells.iter().enumerate().map(item).collect::<Result<_, _>>()?)
         }
         _ if field.is_map() => return Err(cell.is_not("an object")),
@@ -133,14 +142,15 @@ fn field_value(field: &FieldDescriptor, cell: &Cell<'_>, rules: RowRules) -> Res
 }
 
 fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Result<HashMap<MapKey, Value>, Mismatch> {
-    let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+    let key_kind = entry.map_entry_key_field().kind();
+    let value_kind = entry.map_entry_value_field().kind();
     let mut map = HashMap::new();
     for Member { name, cell } in members {
         // A key is always text, like a field of CSV.
         let key = single(&key_kind, &Cell::Text(name.clone()), RowRules { is_csv: true, ..rules });
-        let key = key.and_then(|it| it.into_map_key().ok_or_else(|| Mismatch::new("it is no key")));
-        let value = single(&value_kind, cell, rules).map_err(|it| it.within(name))?;
-        if map.insert(key.map_err(|it| it.within(name))?, value).is_some() {
+        let key = key.and_then(|key| key.into_map_key().ok_or_else(|| Mismatch::new("it is no key")));
+        let value = single(&value_kind, cell, rules).map_err(|mismatch| mismatch.within(name))?;
+        if map.insert(key.map_err(|mismatch| mismatch.within(name))?, value).is_some() {
             return Err(given_twice(name));
         }
     }
@@ -148,7 +158,7 @@ fn map(entry: &MessageDescriptor, members: &[Member<'_>], rules: RowRules) -> Re
 }
 
 fn single(kind: &Kind, cell: &Cell<'_>, rules: RowRules) -> Result<Value, Mismatch> {
-    let digits = || rules.digits(cell, true);
+    let digits = || rules.digits(cell, QuotedNumbers::Accepted);
     Ok(match kind {
         Kind::Double => Value::F64(float(&digits()?)?),
         Kind::Float => Value::F32(float(&digits()?)?),

@@ -112,6 +112,7 @@ impl<'a> Loader<'a> {
         if depth > IMPORT_DEPTH_MAX {
             return Err(InvalidSchema::new(format_args!("its imports are more than {IMPORT_DEPTH_MAX} deep")));
         }
+
         // This ends a circle, which the compiler refuses.
         self.import_steps.insert(name.to_owned(), 0);
         let text = self.texts.get(name).copied();
@@ -164,6 +165,7 @@ fn parse(name: &str, text: Option<&str>) -> Result<File, Error> {
     if let Ok(file) = GoogleFileResolver::new().open_file(name) {
         return Ok(file);
     }
+
     let Some(text) = text else {
         return File::from_source(name, &built_in(name).ok_or_else(|| Error::file_not_found(name))?);
     };

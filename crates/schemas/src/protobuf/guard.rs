@@ -31,7 +31,7 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
 
 fn check_message(message: &DescriptorProto) -> Result<(), InvalidSchema> {
     let is_entry = message.options.as_ref().is_some_and(|it| it.map_entry())
-        || options_of!([message]).any(|it| it.name.iter().any(|part| part.name_part == "map_entry"));
+        || options_of!([message]).any(|option| option.name.iter().any(|part| part.name_part == "map_entry"));
     if is_entry && !has_key_and_value(message) {
         return Err(InvalidSchema::new(format_args!("`{}` lacks the key or the value of a map", message.name())));
     }
@@ -65,14 +65,19 @@ fn check_enum(symbols: &EnumDescriptorProto) -> Result<(), InvalidSchema> {
 }
 
 fn check_option(option: &UninterpretedOption) -> Result<(), InvalidSchema> {
-    let too_deep = || InvalidSchema::new(format_args!("an option is nested more than {OPTION_DEPTH_MAX} deep"));
-    (option.name.len() + depth_of(option.aggregate_value()) <= OPTION_DEPTH_MAX).then_some(()).ok_or_else(too_deep)
+    if option.name.len() + depth_of(option.aggregate_value()) > OPTION_DEPTH_MAX {
+        return Err(InvalidSchema::new(format_args!("an option is nested more than {OPTION_DEPTH_MAX} deep")));
+    }
+    Ok(())
 }
 
 /// The nesting of a value in Protobuf's text format.
 fn depth_of(text: &str) -> usize {
     // `end` is the byte that ends the string or the comment that is being read.
-    let (mut bytes, mut end, mut depth, mut deepest) = (text.bytes(), None, 0_usize, 0);
+    let mut bytes = text.bytes();
+    let mut end = None;
+    let mut depth = 0_usize;
+    let mut deepest = 0;
     while let Some(byte) = bytes.next() {
         match (end, byte) {
             (Some(b'"' | b'\''), b'\\') => drop(bytes.next()),

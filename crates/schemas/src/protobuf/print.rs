@@ -32,17 +32,26 @@ struct Printer {
 }
 
 pub(super) fn file(file: &FileDescriptor, order: Order) -> String {
-    let (pool, own) = (file.parent_pool(), file.file_descriptor_proto());
+    let pool = file.parent_pool();
+    let own = file.file_descriptor_proto();
     let fields = pool.all_messages().flat_map(|message| Vec::from_iter(message.fields()));
     let inline = fields.filter(|it| it.is_map() || it.is_group()).map(|it| it.kind());
     let inline = inline.chain(pool.all_extensions().filter(ExtensionDescriptor::is_group).map(|it| it.kind()));
     let inline = inline.filter_map(|kind| Some(kind.as_message()?.full_name().to_owned())).collect();
-    let (written_groups, text) = Default::default();
-    let mut printer = Printer { order, syntax: file.syntax(), inline, written_groups, text, depth: 0 };
+
+    let mut printer = Printer {
+        order,
+        syntax: file.syntax(),
+        inline,
+        written_groups: BTreeSet::new(),
+        text: String::new(),
+        depth: 0,
+    };
     printer.line(if file.syntax() == Syntax::Proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" });
     if !file.package_name().is_empty() {
         printer.line(&format!("package {};", file.package_name()));
     }
+
     let import = |(name, index): (&String, i32)| {
         let public = if own.public_dependency.contains(&index) { "public " } else { "" };
         format!("import {public}{};", quoted(name.as_bytes()))
@@ -91,7 +100,8 @@ impl Printer {
 
     fn body(&mut self, message: &MessageDescriptor) {
         self.option_lines(&message.options());
-        let (mut nested, mut oneofs) = (VecDeque::from_iter(message.child_messages()), BTreeSet::new());
+        let mut nested = VecDeque::from_iter(message.child_messages());
+        let mut oneofs = BTreeSet::new();
         let fields = message.descriptor_proto().field.iter().filter_map(|it| message.get_field_by_name(it.name()));
         for field in self.ordered(fields, FieldDescriptor::number) {
             // A map or a group makes a nested message, which has to keep its position among the other ones.
@@ -111,6 +121,7 @@ impl Printer {
                 None => self.own_field(self.label(field.field_descriptor_proto()), &field),
             }
         }
+
         for (position, inner) in nested.iter().enumerate() {
             // Sorted fields no longer show which maps and groups stand before it.
             if self.order == Order::Sorted && !self.inline.contains(inner.full_name()) {
@@ -120,9 +131,13 @@ impl Printer {
         }
         message.child_enums().for_each(|it| self.enumeration(&it));
         message.child_extensions().for_each(|it| self.extension(&it));
-        message.extension_ranges().for_each(|it| self.range("extensions", it.start.into(), i64::from(it.end) - 1));
-        message.reserved_ranges().for_each(|it| self.range("reserved", it.start.into(), i64::from(it.end) - 1));
-        message.reserved_names().for_each(|it| self.line(&format!("reserved {};", quoted(it.as_bytes()))));
+        message
+            .extension_ranges()
+            .for_each(|range| self.range("extensions", range.start.into(), i64::from(range.end) - 1));
+        message
+            .reserved_ranges()
+            .for_each(|range| self.range("reserved", range.start.into(), i64::from(range.end) - 1));
+        message.reserved_names().for_each(|name| self.line(&format!("reserved {};", quoted(name.as_bytes()))));
     }
 
     fn range(&mut self, word: &str, first: i64, last: i64) {
@@ -159,12 +174,13 @@ impl Printer {
             Kind::Bytes => format!("default = \"{default}\""),
             _ => format!("default = {default}"),
         }));
-        let (name, end) = (field.name(), format!("= {}{}", field.number(), bracketed(&options)));
+        let name = field.name();
+        let end = format!("= {}{}", field.number(), bracketed(&options));
         let is_group = field.r#type() == Type::Group && self.depth <= crate::limits::DEPTH_MAX;
         match kind {
             Kind::Message(entry) if entry.is_map_entry() => {
                 let [key, value] =
-                    [1, 2].map(|it| entry.get_field(it).map_or_else(String::new, |it| type_name(&it.kind())));
+                    [1, 2].map(|number| entry.get_field(number).map_or_else(String::new, |it| type_name(&it.kind())));
                 self.line(&format!("map<{key}, {value}> {name} {end};"));
             }
             Kind::Message(group) if is_group && self.written_groups.insert(group.full_name().to_owned()) => {
@@ -184,8 +200,8 @@ impl Printer {
             }
             symbols
                 .reserved_ranges()
-                .for_each(|it| printer.range("reserved", (*it.start()).into(), (*it.end()).into()));
-            symbols.reserved_names().for_each(|it| printer.line(&format!("reserved {};", quoted(it.as_bytes()))));
+                .for_each(|range| printer.range("reserved", (*range.start()).into(), (*range.end()).into()));
+            symbols.reserved_names().for_each(|name| printer.line(&format!("reserved {};", quoted(name.as_bytes()))));
         });
     }
 

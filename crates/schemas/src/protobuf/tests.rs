@@ -57,7 +57,8 @@ fn counted(number: u32, bytes: &[u8]) -> Vec<u8> {
 fn a_text_and_its_descriptor_are_one_schema() {
     let money = file("import 'google/type/money.proto'; message M { google.type.Money price = 1; }");
     for text in [NEW, OLD, OPTIONS, &money] {
-        let (own, serialized) = (forms(Protobuf, text), schema(Protobuf, text).serialized().unwrap());
+        let own = forms(Protobuf, text);
+        let serialized = schema(Protobuf, text).serialized().unwrap();
         assert_eq!(own.stored, quoted(text));
         let other = forms(Protobuf, &serialized);
         assert_eq!((&other.canonical, &other.normalized), (&own.canonical, &own.normalized));
@@ -78,7 +79,8 @@ fn a_descriptor_with_a_file_name_and_without_json_names_is_the_same_schema() {
 
 #[test]
 fn only_normalizing_ignores_the_order_of_fields_and_that_of_messages_always_counts() {
-    let (date, money) = ("import 'google/type/date.proto';", "import 'google/type/money.proto';");
+    let date = "import 'google/type/date.proto';";
+    let money = "import 'google/type/money.proto';";
     for (one, other, wanted) in [
         ("package p; message A { A a = 1; }", "package p;\n// A note.\nmessage A{.p.A a=1;}", [true, true]),
         ("message A { int32 a = 1; int32 b = 2; }", "message A { int32 b = 2; int32 a = 1; }", [false, true]),
@@ -173,7 +175,8 @@ fn a_type_reads_only_those_of_its_group() {
 
 #[test]
 fn packages_and_imported_files_are_compared() {
-    let (mut table, own) = (Table::default(), file("import 'i.proto'; message M { I i = 1; }"));
+    let mut table = Table::default();
+    let own = file("import 'i.proto'; message M { I i = 1; }");
     let with = |of| compile(Protobuf, &own, &[["i.proto", &file(&format!("message I {{ {of} a = 1; }}"))]]).unwrap();
     table.verdict("wider", with("int64").reads(&with("int32"), false).unwrap(), FITS);
     table.verdict("other", with("string").reads(&with("int32"), false).unwrap(), "field `I.a`");
@@ -182,7 +185,8 @@ fn packages_and_imported_files_are_compared() {
 
 #[test]
 fn a_check_names_the_field_that_is_damaged() {
-    let (mut table, old) = (Table::default(), schema(Protobuf, OLD));
+    let mut table = Table::default();
+    let old = schema(Protobuf, OLD);
     let cases: [(&Schema, &[u8], &str); _] = [
         (&COMPILED, b"", FITS),
         (&COMPILED, b"\x12\x01a\x2d1234\x2a\x0812345678\x30\x07", FITS),
@@ -206,7 +210,8 @@ fn a_check_names_the_field_that_is_damaged() {
 fn rows_follow_the_json_mapping() {
     assert_eq!(encode(&message("int32 a = 1;"), "{'a':150}", JSON).unwrap(), [0x08, 0x96, 0x01]);
     assert_eq!(round_trip(&COMPILED, ROW, JSON).unwrap(), ROW);
-    let (mut table, time) = (Table::default(), "google.protobuf.Timestamp a = 1;");
+    let mut table = Table::default();
+    let time = "google.protobuf.Timestamp a = 1;";
     for (fields, rules, row, wanted) in [
         ("uint64 a = 1;", JSON, "{'a':18446744073709551615}", "{'a':'18446744073709551615'}"),
         ("int32 a_b = 1;", JSON, "{'aB':'7'}", "{'a_b':7}"),
@@ -236,7 +241,8 @@ fn rows_follow_the_json_mapping() {
 #[test]
 fn the_nesting_of_a_value_is_bounded() {
     bounded(|| {
-        let (mut table, list) = (Table::default(), message("M a = 1;"));
+        let mut table = Table::default();
+        let list = message("M a = 1;");
         for (depth, wanted) in [(99, FITS), (102, "100 deep"), (5000, "100 deep")] {
             table.verdict(depth, decode(&list, &(0..depth).fold(Vec::new(), |inner, _| counted(1, &inner))), wanted);
             table.verdict(depth, encode(&list, &nested("{'a':", "{}", "}", depth), JSON), wanted);
@@ -247,7 +253,8 @@ fn the_nesting_of_a_value_is_bounded() {
 #[test]
 fn the_nesting_within_an_any_is_bounded() {
     bounded(|| {
-        let (mut table, holder) = (Table::default(), message("google.protobuf.Any a = 1;"));
+        let mut table = Table::default();
+        let holder = message("google.protobuf.Any a = 1;");
         let wrap = |inner: Vec<u8>, _| counted(1, &[counted(1, b"type.googleapis.com/M"), counted(2, &inner)].concat());
         for (depth, wanted) in [(3, FITS), (3000, "100 deep")] {
             table.verdict(depth, decode(&holder, &(0..depth).fold(Vec::new(), wrap)), wanted);
@@ -336,7 +343,8 @@ fn a_row_of_defaults_without_an_id_does_not_become_a_tombstone() {
     for (field, wanted) in [("int32", Some(&[8, 0][..])), ("float", Some(&[13, 0, 0, 0, 0])), ("optional int32", None)]
     {
         let text = format!(r#"syntax = "proto3"; message M {{ {field} a = 1; }}"#);
-        let (schema, mut value) = (crate::testing::schema(liftbridge_types::SchemaType::Protobuf, &text), Vec::new());
+        let schema = crate::testing::schema(liftbridge_types::SchemaType::Protobuf, &text);
+        let mut value = Vec::new();
         let encoded = schema.fill_empty(crate::RecordType(0), &mut value);
         assert_eq!(encoded.ok().map(|()| &value[..]), wanted, "{field}");
     }

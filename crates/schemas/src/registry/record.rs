@@ -54,7 +54,7 @@ impl RecordContent {
             Self::Retired { id, same } => (format!("schema/{id}"), Some(json!({ "same": guid_text(*same) }))),
             Self::Version(at, version) => (
                 format!("version/{}/{}", at.version, at.subject),
-                version.map(|it| json!({ "id": it.id, "deleted": it.is_deleted })),
+                version.map(|version| json!({ "id": version.id, "deleted": version.is_deleted })),
             ),
             Self::Config(subject, config) => (key("config", subject), config.map(|it| json!(ConfigJson::of(it)))),
             Self::Mode(subject, mode) => (key("mode", subject), mode.map(|it| json!(it.name()))),
@@ -96,7 +96,8 @@ fn schema(id: i32, json: Value) -> Option<RecordContent> {
     let hash = |json: &Value| parse_guid(json.as_str()?);
     let same = hash(&json["same"])?;
     let Some(schema) = json.get("schema") else { return Some(RecordContent::Retired { id, same }) };
-    let (guid, definition) = (hash(&schema["guid"])?, typed::<SchemaJson>(schema)?.take_definition().ok()?);
+    let guid = hash(&schema["guid"])?;
+    let definition = typed::<SchemaJson>(schema)?.take_definition().ok()?;
     Some(RecordContent::Schema(Arc::new(Stored { id, guid, definition, same, normal: hash(&json["normal"])? })))
 }
 

@@ -7,10 +7,12 @@ use md5::{Digest, Md5};
 use ring::digest::{SHA256, digest};
 
 use super::{
-    Code, Decision, Entry, Hash, Mode, Outcome, RecordContent, Registry, RegistryError, Stored, Version, ids_in,
+    Code, Decision, Deleted, Entry, Hash, Mode, Outcome, RecordContent, Registry, RegistryError, Stored, Version,
+    ids_in,
 };
 use crate::budget::Budget;
 use crate::bundle::{Bundle, check_size};
+use crate::comparison::Policy;
 use crate::confluent::SchemaJson;
 use crate::limits::{NEW_SCHEMA_STEPS_MAX, STORED_SCHEMA_STEPS_MAX, VERSIONS_STEPS_MAX};
 use crate::schema::Schema;
@@ -69,10 +71,12 @@ impl Registry {
     pub(super) fn candidate(&self, asked: &Registration) -> Result<Candidate, RegistryError> {
         let mut definition = asked.definition.clone();
         for target in definition.references.iter_mut().map(|it| &mut it.target).filter(|it| it.version == 0) {
-            target.version = self.entries(&target.subject, false).next_back().map_or(0, |latest| latest.at.version);
+            target.version =
+                self.entries(&target.subject, Deleted::Excluded).next_back().map_or(0, |latest| latest.at.version);
         }
+
         // Serializers send their schema again at each start, also if it is older than the limit for new ones.
-        let is_stored = self.entries(&asked.subject, true).any(|it| it.schema.definition == definition);
+        let is_stored = self.entries(&asked.subject, Deleted::Included).any(|it| it.schema.definition == definition);
         let steps_max = if is_stored { STORED_SCHEMA_STEPS_MAX } else { NEW_SCHEMA_STEPS_MAX };
         let compile = |definition: &SchemaDefinition| {
             Ok::<_, RegistryError>(Schema::compile_within(&self.bundle(definition.clone())?, steps_max)?)
@@ -86,7 +90,8 @@ impl Registry {
             schema = compile(&definition)?;
             forms = schema.forms(&definition.text);
         }
-        // This is what a record gives back.
+
+        // Metadata and rules are hashed in the form in which they are read back from a record.
         let definition = SchemaJson::of(&definition).take_definition()?;
         check_size(&definition)?;
         let guid = u128::from_be_bytes(Md5::digest(hashed_text(&definition, &definition.text)).into());
@@ -95,17 +100,13 @@ impl Registry {
     }
 
     /// The newest version of the subject that has this schema.
-    pub(super) fn version_with(
-        &self,
-        asked: &Registration,
-        candidate: &Candidate,
-        with_deleted: bool,
-    ) -> Option<Entry> {
+    pub(super) fn version_with(&self, asked: &Registration, candidate: &Candidate, deleted: Deleted) -> Option<Entry> {
         let normalizes = asked.normalizes || self.config_of(Some(&asked.subject)).normalizes == Some(true);
-        let newest =
-            |is_it: &dyn Fn(&Stored) -> bool| self.entries(&asked.subject, with_deleted).rfind(|it| is_it(&it.schema));
+        let newest = |is_wanted: &dyn Fn(&Stored) -> bool| {
+            self.entries(&asked.subject, deleted).rfind(|it| is_wanted(&it.schema))
+        };
         let same = newest(&|it| it.same == candidate.stored.same);
-        same.or_else(|| newest(&|it| normalizes && it.normal == candidate.stored.normal))
+        same.or_else(|| newest(&|stored| normalizes && stored.normal == candidate.stored.normal))
     }
 
     /// Why a schema breaks the subject's level. `only` is the one version to compare it with.
@@ -116,11 +117,17 @@ impl Registry {
         only: Option<Entry>,
     ) -> Result<Vec<String>, RegistryError> {
         let config = self.config_of(Some(subject));
-        let (level, is_lenient) = (config.level.unwrap_or_default(), config.is_lenient == Some(true));
+        let level = config.level.unwrap_or_default();
+        let policy = if config.is_lenient == Some(true) { Policy::Lenient } else { Policy::Strict };
         let count = if level.is_transitive { usize::MAX } else { usize::from(level.backward || level.forward) };
-        let earlier =
-            only.map_or_else(|| Vec::from_iter(self.entries(subject, false).rev().take(count)), |it| vec![it]);
-        let (own, mut conflicts, mut bytes) = (self.next_version(subject), Vec::new(), 0);
+        let earlier = match only {
+            Some(entry) => vec![entry],
+            None => self.entries(subject, Deleted::Excluded).rev().take(count).collect(),
+        };
+
+        let own = self.next_version(subject);
+        let mut conflicts = Vec::new();
+        let mut bytes = 0;
         let total = Budget::new(VERSIONS_STEPS_MAX);
         for Entry { at, schema, .. } in earlier {
             total.check().map_err(|_| too_many_versions(format_args!("{VERSIONS_STEPS_MAX} steps")))?;
@@ -131,12 +138,12 @@ impl Registry {
                 return Err(too_many_versions(format_args!("{COMPARED_BYTES_MAX} bytes")));
             }
             if level.backward
-                && let Err(mismatch) = new.compare(&old, is_lenient, &total)?
+                && let Err(mismatch) = new.compare(&old, policy, &total)?
             {
                 conflicts.push(format!("{subject} version {own} cannot read version {}: {mismatch}", at.version));
             }
             if level.forward
-                && let Err(mismatch) = old.compare(new, is_lenient, &total)?
+                && let Err(mismatch) = old.compare(new, policy, &total)?
             {
                 conflicts.push(format!("{at} cannot read version {own}: {mismatch}"));
             }
@@ -148,38 +155,45 @@ impl Registry {
     }
 
     fn next_version(&self, subject: &str) -> u32 {
-        self.entries(subject, true).next_back().map_or(1, |last| last.at.version.saturating_add(1))
+        self.entries(subject, Deleted::Included).next_back().map_or(1, |last| last.at.version.saturating_add(1))
     }
 
     pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
         let candidate = self.candidate(asked)?;
         let subject = asked.subject.as_str();
+
+        // A repeated request gets the same answer and writes nothing, also in a read-only registry.
         let present = match asked.imported {
             Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
-            _ => self.version_with(asked, &candidate, false),
+            _ => self.version_with(asked, &candidate, Deleted::Excluded),
         };
-        let is_it = |it: &Entry| {
-            asked.imported.is_none_or(|own| (own.id, candidate.stored.same) == (it.schema.id, it.schema.same))
+        let is_wanted = |entry: &Entry| {
+            asked.imported.is_none_or(|own| (own.id, candidate.stored.same) == (entry.schema.id, entry.schema.same))
         };
-        if let Some(present) = present.filter(is_it) {
+        if let Some(present) = present.filter(is_wanted) {
             return Ok(Decision::of([], Outcome::Registered(present)));
         }
         self.check_writable(Some(subject))?;
-        let (id, version) = match (asked.imported, self.mode_of(Some(subject)) == Mode::Import) {
-            (None, true) => {
-                return Err(Code::NotPermitted.because("the mode is IMPORT, so a version must bring its id"));
+        let is_importing = self.mode_of(Some(subject)) == Mode::Import;
+        let id = match asked.imported {
+            None if is_importing => {
+                return Err(Code::Importing.because("the mode is IMPORT, so a version must bring its id"));
             }
-            (Some(Imported { needs_mode: true, .. }), false) => {
-                return Err(Code::NotPermitted.because("a version can bring its id only in the mode IMPORT"));
+            Some(imported) if imported.needs_mode && !is_importing => {
+                return Err(Code::NotImporting.because("a version can bring its id only in the mode IMPORT"));
             }
-            (Some(imported), _) => (self.check_imported(subject, imported, &candidate.stored)?, imported.version),
-            (None, false) => (self.check_new(subject, &candidate)?, None),
+            Some(imported) => self.check_imported(subject, imported, &candidate.stored)?,
+            None => self.check_new(subject, &candidate)?,
         };
+
+        let version = asked.imported.and_then(|imported| imported.version);
         let at = SubjectVersion::new(subject, version.unwrap_or_else(|| self.next_version(subject)));
         if !(1..=VERSION_MAX).contains(&at.version) {
             return Err(Code::BadVersion.because(format_args!("a version is from 1 to {VERSION_MAX}")));
         }
-        let (known, guid) = (self.schemas.get(&id), asked.imported.and_then(|it| it.guid));
+
+        let known = self.schemas.get(&id);
+        let guid = asked.imported.and_then(|it| it.guid);
         let new = || Arc::new(Stored { id, guid: guid.unwrap_or(candidate.stored.guid), ..candidate.stored });
         let schema = known.cloned().unwrap_or_else(new);
         let added = known.is_none().then(|| RecordContent::Schema(Arc::clone(&schema)));
@@ -190,7 +204,7 @@ impl Registry {
         ))
     }
 
-    /// Returns the id for a new version.
+    /// Checks the references and the compatibility of a new version, and returns its id.
     fn check_new(&self, subject: &str, Candidate { stored, schema }: &Candidate) -> Result<i32, RegistryError> {
         let mut targets = stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
         if let Some(Entry { at, .. }) = targets.find(|it| it.is_deleted) {
@@ -200,15 +214,17 @@ impl Registry {
         if !conflicts.is_empty() {
             return Err(Code::Incompatible.because(conflicts.join("; ")));
         }
+
+        // One schema has one id in all subjects.
         let id = ids_in(&self.by_hash, stored.same).next().or(self.last_id.checked_add(1));
-        id.ok_or_else(|| Code::NotPermitted.because("all ids are used"))
+        id.ok_or_else(|| Code::NoIdsLeft.because("all ids are used"))
     }
 
-    /// Returns its id, unless that or its other numbers stand for something else here.
+    /// Returns the id of an imported version, unless its id, guid or version number stands for another schema here.
+    /// Stored messages that name the id or the guid would otherwise be decoded with the wrong schema.
     fn check_imported(&self, subject: &str, imported: Imported, stored: &Stored) -> Result<i32, RegistryError> {
         let Imported { id, version, guid, .. } = imported;
-        let taken =
-            |what: String| Err(Code::NotPermitted.because(format_args!("{what} stands for another schema here")));
+        let taken = |what: String| Err(Code::IdTaken.because(format_args!("{what} stands for another schema here")));
         if id < 1 || self.hash_of(id).is_some_and(|same| same != stored.same) {
             return taken(format!("the id {id}"));
         }
@@ -221,7 +237,7 @@ impl Registry {
         }
     }
 
-    /// What an id is, or was.
+    /// The hash of the schema that has this id, or had it until it was deleted permanently.
     pub(super) fn hash_of(&self, id: i32) -> Option<Hash> {
         self.schemas.get(&id).map(|stored| stored.same).or(self.retired.get(&id).copied())
     }
@@ -233,8 +249,12 @@ fn too_many_versions(limit: impl std::fmt::Display) -> RegistryError {
 
 /// A form of the text with everything else that makes a schema. The order of the references does not count.
 fn hashed_text(definition: &SchemaDefinition, form: &str) -> String {
-    let mut references =
-        Vec::from_iter(definition.references.iter().map(|it| (&it.name, &it.target.subject, it.target.version)));
+    let mut references = Vec::from_iter(
+        definition
+            .references
+            .iter()
+            .map(|reference| (&reference.name, &reference.target.subject, reference.target.version)),
+    );
     references.sort();
     serde_json::json!([definition.schema_type.name(), form, references, definition.metadata, definition.rule_set])
         .to_string()

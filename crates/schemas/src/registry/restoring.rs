@@ -20,32 +20,39 @@ impl Registry {
         old.schemas.keys().copied().filter(differs).collect()
     }
 
+    /// Keeps new schemas from getting ids that another cluster may have given out, and that messages may name.
     pub(super) fn skip_ids(&self) -> Decision {
         Decision::of([RecordContent::LastId(self.last_id.saturating_add(SKIPPED_IDS))], Outcome::Done)
     }
 
+    /// The next part of a restore. It has only what is missing, so a restore that was interrupted can be repeated.
     pub(super) fn restore(&self, old: &Self) -> Result<Decision, RegistryError> {
         if let Some(id) = self.differing_ids(old).first() {
-            return Err(Code::NotPermitted.because(format_args!("the id {id} stands for another schema here")));
+            return Err(Code::IdTaken.because(format_args!("the id {id} stands for another schema here")));
         }
-        let (mut decision, mut bytes) = (Decision::default(), 0);
+        let mut decision = Decision::default();
+        let mut bytes = 0;
         let mut missing = old.schemas.values().filter(|it| !self.schemas.contains_key(&it.id)).peekable();
         if missing.peek().is_none() {
             return Ok(decision);
         }
+
         // A registry that has never had a schema gets the old settings, too.
-        let configs = old.configs.iter().filter(|(subject, _)| !self.configs.contains_key(subject));
-        let modes = old.modes.iter().filter(|(subject, _)| !self.modes.contains_key(subject));
-        let settings = (configs.map(|(subject, it)| RecordContent::Config(subject.clone(), Some(*it))))
-            .chain(modes.map(|(subject, it)| RecordContent::Mode(subject.clone(), Some(*it))));
-        let settings = Decision::of(settings.take(if self.last_id == 0 { RECORDS_TARGET } else { 0 }), Outcome::Done);
-        if !settings.records.is_empty() {
-            return Ok(Decision { has_more: true, ..settings });
+        if self.last_id == 0 {
+            let settings = self.missing_settings(old);
+            if !settings.records.is_empty() {
+                return Ok(Decision { has_more: true, ..settings });
+            }
         }
+
+        // The old ids are reserved in the first part. A client that registers between two parts cannot get one of them.
         decision
             .records
             .push(RecordContent::LastId(old.last_id.saturating_add(SKIPPED_IDS).max(self.last_id)).encode());
-        while let Some(stored) = missing.next_if(|_| bytes < BYTES_TARGET && decision.records.len() < RECORDS_TARGET) {
+        while bytes < BYTES_TARGET
+            && decision.records.len() < RECORDS_TARGET
+            && let Some(stored) = missing.next()
+        {
             bytes += stored.definition.text.len();
             decision.records.push(RecordContent::Schema(Arc::clone(stored)).encode());
             for entry in old.uses_of(stored.id) {
@@ -54,5 +61,14 @@ impl Registry {
             }
         }
         Ok(Decision { has_more: missing.peek().is_some(), ..decision })
+    }
+
+    /// The next records for the settings and modes that only `old` has.
+    fn missing_settings(&self, old: &Self) -> Decision {
+        let configs = old.configs.iter().filter(|(subject, _)| !self.configs.contains_key(subject));
+        let configs = configs.map(|(subject, config)| RecordContent::Config(subject.clone(), Some(*config)));
+        let modes = old.modes.iter().filter(|(subject, _)| !self.modes.contains_key(subject));
+        let modes = modes.map(|(subject, mode)| RecordContent::Mode(subject.clone(), Some(*mode)));
+        Decision::of(configs.chain(modes).take(RECORDS_TARGET), Outcome::Done)
     }
 }

@@ -1,6 +1,6 @@
 //! The level of compatibility and the mode of each subject, and their defaults.
 
-use super::{Code, Decision, Outcome, RecordContent, Registry, RegistryError};
+use super::{Code, Decision, Deleted, Outcome, RecordContent, Registry, RegistryError};
 
 /// Which versions must read each other's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,23 +13,24 @@ pub struct Level {
     pub(super) is_transitive: bool,
 }
 
-const fn level(backward: bool, forward: bool, is_transitive: bool) -> Level {
-    Level { backward, forward, is_transitive }
-}
+const NONE: Level = Level { backward: false, forward: false, is_transitive: false };
+const BACKWARD: Level = Level { backward: true, ..NONE };
+const FORWARD: Level = Level { forward: true, ..NONE };
+const FULL: Level = Level { backward: true, forward: true, ..NONE };
 
 const LEVELS: [(&str, Level); 7] = [
-    ("BACKWARD", level(true, false, false)),
-    ("BACKWARD_TRANSITIVE", level(true, false, true)),
-    ("FORWARD", level(false, true, false)),
-    ("FORWARD_TRANSITIVE", level(false, true, true)),
-    ("FULL", level(true, true, false)),
-    ("FULL_TRANSITIVE", level(true, true, true)),
-    ("NONE", level(false, false, false)),
+    ("BACKWARD", BACKWARD),
+    ("BACKWARD_TRANSITIVE", Level { is_transitive: true, ..BACKWARD }),
+    ("FORWARD", FORWARD),
+    ("FORWARD_TRANSITIVE", Level { is_transitive: true, ..FORWARD }),
+    ("FULL", FULL),
+    ("FULL_TRANSITIVE", Level { is_transitive: true, ..FULL }),
+    ("NONE", NONE),
 ];
 
 impl Default for Level {
     fn default() -> Self {
-        LEVELS[0].1
+        BACKWARD
     }
 }
 
@@ -39,13 +40,14 @@ impl Level {
     /// # Errors
     /// When there is none.
     pub fn named(name: &str) -> Result<Self, RegistryError> {
-        let unknown = || Code::BadLevel.because(format_args!("a level is one of {}", LEVELS.map(|it| it.0).join(", ")));
-        LEVELS.iter().find(|it| it.0.eq_ignore_ascii_case(name)).map(|it| it.1).ok_or_else(unknown)
+        let unknown =
+            || Code::BadLevel.because(format_args!("a level is one of {}", LEVELS.map(|(name, _)| name).join(", ")));
+        LEVELS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, level)| *level).ok_or_else(unknown)
     }
 
     /// Its name.
     pub fn name(self) -> &'static str {
-        LEVELS.iter().find(|it| it.1 == self).map_or("NONE", |it| it.0)
+        LEVELS.iter().find(|(_, level)| *level == self).map_or("NONE", |(name, _)| name)
     }
 }
 
@@ -104,7 +106,7 @@ impl Config {
 }
 
 impl Registry {
-    /// The settings that hold. They have a level.
+    /// A subject's own settings, filled up with the defaults. The result always has a level.
     pub(super) fn config_of(&self, subject: Option<&str>) -> Config {
         let own = |subject: Option<&str>| self.configs.get(&subject.map(str::to_owned)).copied().unwrap_or_default();
         own(subject).or(own(None)).or(Config { level: Some(Level::default()), ..Config::default() })
@@ -115,8 +117,10 @@ impl Registry {
     }
 
     pub(super) fn check_writable(&self, subject: Option<&str>) -> Result<(), RegistryError> {
-        let refusal = || Code::NotPermitted.because("the mode is READONLY: see `liftbridge-admin schemas mode`");
-        (self.mode_of(subject) != Mode::ReadOnly).then_some(()).ok_or_else(refusal)
+        if self.mode_of(subject) == Mode::ReadOnly {
+            return Err(Code::ReadOnly.because("the mode is READONLY: see `liftbridge-admin schemas mode`"));
+        }
+        Ok(())
     }
 
     pub(super) fn configure(
@@ -133,22 +137,22 @@ impl Registry {
         Ok(Decision::of([RecordContent::Config(subject.clone(), after)], Outcome::Done))
     }
 
-    pub(super) fn set_mode(
-        &self,
-        subject: &Option<String>,
-        mode: Option<Mode>,
-        is_forced: bool,
-    ) -> Result<Decision, RegistryError> {
+    pub(super) fn set_mode(&self, subject: &Option<String>, mode: Option<Mode>) -> Decision {
         if mode == self.modes.get(subject).copied() {
-            return Ok(Decision::default());
+            return Decision::default();
         }
-        let has_versions = || match subject {
-            Some(subject) => self.entries(subject, false).next().is_some(),
+        Decision::of([RecordContent::Mode(subject.clone(), mode)], Outcome::Done)
+    }
+
+    /// Imported versions are not compared with the existing ones, so mixing them has to be asked for with `force`.
+    pub(super) fn check_import_may_begin(&self, subject: &Option<String>) -> Result<(), RegistryError> {
+        let has_versions = match subject {
+            Some(subject) => self.entries(subject, Deleted::Excluded).next().is_some(),
             None => self.versions.values().any(|version| !version.is_deleted),
         };
-        if mode == Some(Mode::Import) && !is_forced && has_versions() {
-            return Err(Code::NotPermitted.because("there are versions already, so IMPORT needs `force=true`"));
+        if has_versions && self.modes.get(subject) != Some(&Mode::Import) {
+            return Err(Code::HasVersions.because("there are versions already, so IMPORT needs `force=true`"));
         }
-        Ok(Decision::of([RecordContent::Mode(subject.clone(), mode)], Outcome::Done))
+        Ok(())
     }
 }

@@ -105,7 +105,8 @@ fn both_forms_of_a_protobuf_file_get_one_id() {
     let start = "syntax = 'proto3'; import 'google/type/money.proto'; message M";
     let [text, turned] = ["google.type.Money a = 1; int32 b = 2;", "int32 b = 2; google.type.Money a = 1;"]
         .map(|fields| format!("{start} {{ {fields} }}"));
-    let (mut registry, serialized) = (Logged::default(), crate::testing::schema(Protobuf, &text).serialized().unwrap());
+    let mut registry = Logged::default();
+    let serialized = crate::testing::schema(Protobuf, &text).serialized().unwrap();
     assert_eq!(registry.put("a", definition(Protobuf, &serialized)), Ok((1, 1)));
     assert_eq!(registry.put("a", definition(Protobuf, &text)), Ok((1, 1)));
     assert!(registry.state.schemas[&1].definition.text.starts_with("syntax"));
@@ -146,7 +147,8 @@ fn each_level_compares_with_its_versions_in_its_direction() {
 
 #[test]
 fn a_refusal_names_both_versions_and_the_policy_lifts_it() {
-    let (mut registry, new) = (Logged::default(), definition(Json, "{'properties':{'zip':{'type':'string'}}}"));
+    let mut registry = Logged::default();
+    let new = definition(Json, "{'properties':{'zip':{'type':'string'}}}");
     registry.put("a", definition(Json, "{}")).unwrap();
     let refusal = registry.change(&Change::Register(Box::new(asked("a", new.clone())))).unwrap_err();
     assert!(refusal.text.starts_with("a version 2 cannot read version 1: field `zip`"), "{refusal}");
@@ -167,7 +169,7 @@ fn a_version_is_deleted_softly_and_then_permanently() {
     assert_eq!(registry.delete("a", Some(1), false), Ok(Outcome::Deleted(vec![1])));
     assert_eq!(registry.delete("a", Some(1), false), Err(Code::VersionDeleted));
     assert_eq!(registry.served(1), Ok(1));
-    assert_eq!(registry.view().version("a", None, false).unwrap_err().code, Code::NoSubject);
+    assert_eq!(registry.view().version("a", None, Deleted::Excluded).unwrap_err().code, Code::NoSubject);
     assert_eq!(registry.put("a", avro("string")), Ok((2, 2)), "a deleted version is not compared");
     registry.set_level(Some("a"), "NONE").unwrap();
     assert_eq!(registry.put("a", avro("int")), Ok((1, 3)));
@@ -187,34 +189,31 @@ fn a_read_only_subject_still_names_the_ids_that_it_has() {
     registry.put("a", avro("int")).unwrap();
     registry.set_mode(None, Some(Mode::ReadOnly), false).unwrap();
     assert_eq!(registry.put("a", avro("int")), Ok((1, 1)));
-    assert_eq!(registry.put("a", avro("long")), Err(Code::NotPermitted));
-    assert_eq!(registry.delete("a", None, false), Err(Code::NotPermitted));
-    assert_eq!(registry.set_level(Some("a"), "NONE"), Err(Code::NotPermitted));
+    assert_eq!(registry.put("a", avro("long")), Err(Code::ReadOnly));
+    assert_eq!(registry.delete("a", None, false), Err(Code::ReadOnly));
+    assert_eq!(registry.set_level(Some("a"), "NONE"), Err(Code::ReadOnly));
     registry.set_mode(Some("a"), Some(Mode::ReadWrite), false).unwrap();
-    assert_eq!(
-        (registry.put("a", avro("long")), registry.put("b", avro("int"))),
-        (Ok((2, 2)), Err(Code::NotPermitted))
-    );
+    assert_eq!((registry.put("a", avro("long")), registry.put("b", avro("int"))), (Ok((2, 2)), Err(Code::ReadOnly)));
 }
 
 #[test]
 fn an_import_brings_numbers_that_are_free() {
     let mut registry = Logged::default();
     registry.put("a", avro("int")).unwrap();
-    assert_eq!(registry.register(imported("a", avro("string"), 50, 7)), Err(Code::NotPermitted));
-    assert_eq!(registry.set_mode(Some("a"), Some(Mode::Import), false), Err(Code::NotPermitted));
+    assert_eq!(registry.register(imported("a", avro("string"), 50, 7)), Err(Code::NotImporting));
+    assert_eq!(registry.set_mode(Some("a"), Some(Mode::Import), false), Err(Code::HasVersions));
     registry.set_mode(Some("a"), Some(Mode::Import), true).unwrap();
     let mut with_guid = imported("a", avro("string"), 50, 7);
     with_guid.imported.as_mut().unwrap().guid = Some(9);
     assert_eq!([(); 2].map(|()| registry.register(with_guid.clone())), [Ok((50, 7)); 2]);
     assert_eq!(registry.view().schema(&SchemaName::Guid(9)).unwrap().id, 50);
     for (id, version) in [(50, 8), (51, 7), (0, 8)] {
-        assert_eq!(registry.register(imported("a", avro("null"), id, version)), Err(Code::NotPermitted));
+        assert_eq!(registry.register(imported("a", avro("null"), id, version)), Err(Code::IdTaken));
     }
-    assert_eq!(registry.put("a", avro("null")), Err(Code::NotPermitted));
+    assert_eq!(registry.put("a", avro("null")), Err(Code::Importing));
     assert_eq!(registry.put("b", avro("null")), Ok((51, 1)));
     registry.register(imported("a", avro("bytes"), i32::MAX, 8)).unwrap();
-    assert_eq!(registry.put("c", avro("float")), Err(Code::NotPermitted));
+    assert_eq!(registry.put("c", avro("float")), Err(Code::NoIdsLeft));
 }
 
 #[test]
@@ -224,7 +223,7 @@ fn a_version_stays_while_another_one_refers_to_it() {
     registry.put("a", definition(Avro, "{'type':'fixed','name':'F','size':1}")).unwrap();
     assert_eq!(registry.put("j", referring(definition(Json, "{}"), "a", 1)), Err(Code::BadSchema));
     assert_eq!([0, 1].map(|version| registry.put("b", referring(avro("F"), "a", version))), [Ok((2, 1)); 2]);
-    assert_eq!(registry.view().referenced_by(&registry.view().version("a", None, false).unwrap()), [2]);
+    assert_eq!(registry.view().referenced_by(&registry.view().version("a", None, Deleted::Excluded).unwrap()), [2]);
     assert_eq!(registry.delete("a", None, false), Err(Code::Referenced));
     for subject in ["b", "a"] {
         registry.delete(subject, None, false).unwrap();
@@ -267,14 +266,16 @@ fn a_client_sees_only_the_subjects_that_it_may_read() {
     assert_eq!(Vec::from_iter(view.all_after("", true).map(|it| it.at.subject)), ["own"]);
     assert_eq!(view.registered(&SchemaName::Id(1)).unwrap().versions, [SubjectVersion::new("own", 1)]);
     assert_eq!(view.schema(&SchemaName::Id(2)).unwrap_err().code, Code::NoSchema);
-    assert_eq!(view.versions("other", false).unwrap_err().code, Code::Denied);
-    assert_eq!(view.look_up(&asked("own", avro("long")), false).unwrap_err().code, Code::NoSchema);
+    assert_eq!(view.versions("other", Deleted::Excluded).unwrap_err().code, Code::Denied);
+    assert_eq!(view.look_up(&asked("own", avro("long")), Deleted::Excluded).unwrap_err().code, Code::NoSchema);
     assert_eq!(view.conflicts(&asked("own", referring(avro("int"), "other", 1)), None).unwrap_err().code, Code::Denied);
 }
 
 #[test]
 fn a_restore_keeps_ids_and_skips_a_thousand() {
-    let (mut old, mut new, mut used) = (Logged::default(), Logged::default(), Logged::default());
+    let mut old = Logged::default();
+    let mut new = Logged::default();
+    let mut used = Logged::default();
     for name in ["int", "long"] {
         old.put("a", avro(name)).unwrap();
     }

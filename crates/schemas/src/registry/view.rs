@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName, SubjectVersion};
 
-use super::{Code, Config, Entry, Mode, Registration, Registry, RegistryError, Stored, check_subject, ids_in};
+use super::{Code, Config, Deleted, Entry, Mode, Registration, Registry, RegistryError, Stored, check_subject, ids_in};
 use crate::bundle::Bundle;
 
 type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -24,10 +24,13 @@ impl View {
         Self { registry, may_read: Arc::new(may_read) }
     }
 
+    /// Checks the right before anything is looked up, so that a refusal does not tell whether the subject exists.
     fn admit(&self, subject: &str) -> Result<(), RegistryError> {
         check_subject(subject)?;
-        let denied = || Code::Denied.because(format_args!("no rule lets this client read the subject `{subject}`"));
-        (self.may_read)(subject).then_some(()).ok_or_else(denied)
+        if !(self.may_read)(subject) {
+            return Err(Code::Denied.because(format_args!("no rule lets this client read the subject `{subject}`")));
+        }
+        Ok(())
     }
 
     /// Clients take "not found" for final, and a damaged registry cannot know that.
@@ -39,7 +42,8 @@ impl View {
     pub fn all_after(&self, subject: &str, with_deleted: bool) -> impl Iterator<Item = Entry> + use<'_> {
         let later =
             self.registry.versions.range((Bound::Excluded(SubjectVersion::new(subject, u32::MAX)), Bound::Unbounded));
-        let shown = later.filter(move |(at, it)| (with_deleted || !it.is_deleted) && (self.may_read)(&at.subject));
+        let shown =
+            later.filter(move |(at, version)| (with_deleted || !version.is_deleted) && (self.may_read)(&at.subject));
         shown.filter_map(|(at, _)| self.registry.entry(at))
     }
 
@@ -47,22 +51,22 @@ impl View {
     ///
     /// # Errors
     /// When it has none, or the client may not read it. That also holds for the other questions.
-    pub fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Entry>, RegistryError> {
-        self.version(subject, None, with_deleted)?;
-        Ok(self.registry.entries(subject, with_deleted).collect())
+    pub fn versions(&self, subject: &str, deleted: Deleted) -> Result<Vec<Entry>, RegistryError> {
+        self.version(subject, None, deleted)?;
+        Ok(self.registry.entries(subject, deleted).collect())
     }
 
     /// One version. `None` = the latest one.
     ///
     /// # Errors
     /// See [`Self::versions`].
-    pub fn version(&self, subject: &str, version: Option<u32>, with_deleted: bool) -> Result<Entry, RegistryError> {
+    pub fn version(&self, subject: &str, version: Option<u32>, deleted: Deleted) -> Result<Entry, RegistryError> {
         self.admit(subject)?;
-        let latest = self.registry.entries(subject, with_deleted).next_back();
+        let latest = self.registry.entries(subject, deleted).next_back();
         let latest = latest.ok_or_else(|| self.missing(RegistryError::no_subject(subject)))?;
         let Some(version) = version else { return Ok(latest) };
         let entry =
-            self.registry.entry(&SubjectVersion::new(subject, version)).filter(|it| with_deleted || !it.is_deleted);
+            self.registry.entry(&SubjectVersion::new(subject, version)).filter(|it| deleted.shows(it.is_deleted));
         entry.ok_or_else(|| self.missing(RegistryError::no_version(subject, version)))
     }
 
@@ -71,7 +75,7 @@ impl View {
     /// # Errors
     /// See [`Self::versions`].
     pub fn schema(&self, name: &SchemaName) -> Result<Arc<Stored>, RegistryError> {
-        let with_id = |id| self.uses(id, true).next().map(|entry| entry.schema);
+        let with_id = |id| self.uses(id, Deleted::Included).next().map(|entry| entry.schema);
         let found = match name {
             SchemaName::Id(id) => with_id(*id),
             SchemaName::Guid(guid) => ids_in(&self.registry.by_guid, *guid).find_map(with_id),
@@ -81,8 +85,10 @@ impl View {
     }
 
     fn named_version(&self, name: &SchemaName) -> Result<Entry, RegistryError> {
-        let version = if let SchemaName::Version(at) = name { Some(at.version) } else { None };
-        self.version(name.subject().unwrap_or_default(), version, version.is_some())
+        match name {
+            SchemaName::Version(at) => self.version(&at.subject, Some(at.version), Deleted::Included),
+            _ => self.version(name.subject().unwrap_or_default(), None, Deleted::Excluded),
+        }
     }
 
     /// The same with its versions that are not deleted.
@@ -93,25 +99,30 @@ impl View {
         let stored = self.schema(name)?;
         let mut registered = RegisteredSchema::new(stored.id, Some(stored.guid), stored.definition.clone());
         registered.versions = match name {
-            SchemaName::Id(id) => self.uses(*id, false).map(|entry| entry.at).collect(),
+            SchemaName::Id(id) => self.uses(*id, Deleted::Excluded).map(|entry| entry.at).collect(),
             // An import can give one schema several ids.
-            SchemaName::Guid(guid) => {
-                ids_in(&self.registry.by_guid, *guid).flat_map(|id| self.uses(id, false)).map(|it| it.at).collect()
-            }
+            SchemaName::Guid(guid) => ids_in(&self.registry.by_guid, *guid)
+                .flat_map(|id| self.uses(id, Deleted::Excluded))
+                .map(|it| it.at)
+                .collect(),
             _ => vec![self.named_version(name)?.at],
         };
         Ok(registered)
     }
 
     /// The versions that have this id.
-    pub fn uses(&self, id: i32, with_deleted: bool) -> impl Iterator<Item = Entry> {
-        self.registry.uses_of(id).filter(move |it| (with_deleted || !it.is_deleted) && (self.may_read)(&it.at.subject))
+    pub fn uses(&self, id: i32, deleted: Deleted) -> impl Iterator<Item = Entry> {
+        self.registry
+            .uses_of(id)
+            .filter(move |entry| deleted.shows(entry.is_deleted) && (self.may_read)(&entry.at.subject))
     }
 
     /// The ids of the schemas that refer to a version, ascending.
     pub fn referenced_by(&self, entry: &Entry) -> Vec<i32> {
-        let shown =
-            self.registry.referring_to(&entry.at).filter(|it| !it.is_deleted && (self.may_read)(&it.at.subject));
+        let shown = self
+            .registry
+            .referring_to(&entry.at)
+            .filter(|referrer| !referrer.is_deleted && (self.may_read)(&referrer.at.subject));
         let mut ids = Vec::from_iter(shown.map(|it| it.schema.id));
         ids.dedup();
         ids
@@ -134,13 +145,16 @@ impl View {
     /// # Errors
     /// As [`Self::config`].
     pub fn mode(&self, subject: Option<&str>, with_defaults: bool) -> Result<Mode, RegistryError> {
-        subject.map(|name| self.admit(name)).transpose()?;
-        match subject.filter(|name| !with_defaults && !self.registry.modes.contains_key(&Some((*name).to_owned()))) {
-            Some(name) => Err(Code::NoMode.because(format_args!("`{name}` has no mode of its own"))),
-            None => Ok(self.registry.mode_of(subject)),
+        if let Some(name) = subject {
+            self.admit(name)?;
+            if !with_defaults && !self.registry.modes.contains_key(&Some(name.to_owned())) {
+                return Err(Code::NoMode.because(format_args!("`{name}` has no mode of its own")));
+            }
         }
+        Ok(self.registry.mode_of(subject))
     }
 
+    /// The client needs the right to the references too, because errors and conflicts can name their fields.
     fn admit_with_references(&self, asked: &Registration) -> Result<(), RegistryError> {
         self.admit(&asked.subject)?;
         asked.definition.references.iter().try_for_each(|it| self.admit(&it.target.subject))
@@ -150,10 +164,10 @@ impl View {
     ///
     /// # Errors
     /// When there is none, or the schema is invalid.
-    pub fn look_up(&self, asked: &Registration, with_deleted: bool) -> Result<Entry, RegistryError> {
+    pub fn look_up(&self, asked: &Registration, deleted: Deleted) -> Result<Entry, RegistryError> {
         self.admit_with_references(asked)?;
-        self.version(&asked.subject, None, with_deleted)?;
-        let found = self.registry.version_with(asked, &self.registry.candidate(asked)?, with_deleted);
+        self.version(&asked.subject, None, deleted)?;
+        let found = self.registry.version_with(asked, &self.registry.candidate(asked)?, deleted);
         found.ok_or_else(|| {
             self.missing(Code::NoSchema.because(format_args!("`{}` does not have this schema", asked.subject)))
         })
@@ -166,7 +180,7 @@ impl View {
     pub fn conflicts(&self, asked: &Registration, only: Option<Entry>) -> Result<Vec<String>, RegistryError> {
         self.admit_with_references(asked)?;
         let candidate = self.registry.candidate(asked)?;
-        if only.is_none() && self.registry.version_with(asked, &candidate, false).is_some() {
+        if only.is_none() && self.registry.version_with(asked, &candidate, Deleted::Excluded).is_some() {
             return Ok(Vec::new());
         }
         self.registry.conflicts(&asked.subject, &candidate.schema, only)

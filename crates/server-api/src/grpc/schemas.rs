@@ -1,7 +1,7 @@
 //! Service `liftbridge.v1.Schemas`.
 
 use liftbridge_auth::Action;
-use liftbridge_broker::AlterStream;
+use liftbridge_broker::{AlterStream, Classified};
 use liftbridge_gate::Need;
 use liftbridge_proto::v1::schemas_server::Schemas;
 use liftbridge_proto::v1::{self, get_schema_request::Name, set_check_request::Stream};
@@ -31,27 +31,13 @@ calls! {
     "SetCheck" set_check on_set_check(SetCheckRequest) -> StreamChecks;
 }
 
-fn refused(RegistryError { code, text }: RegistryError) -> Status {
-    let (reason, code) = match code {
-        Code::NoLogin => ("no-credentials", tonic::Code::Unauthenticated),
-        Code::Denied => ("denied", tonic::Code::PermissionDenied),
-        Code::NoSubject | Code::NoVersion | Code::NoSchema | Code::NoConfig | Code::NoMode => {
-            ("no-schema", tonic::Code::NotFound)
-        }
-        Code::Incompatible => ("incompatible-schema", tonic::Code::FailedPrecondition),
-        Code::Elsewhere
-        | Code::SubjectDeleted
-        | Code::SubjectNotDeleted
-        | Code::VersionDeleted
-        | Code::VersionNotDeleted
-        | Code::NotPermitted
-        | Code::Referenced => ("registry-state", tonic::Code::FailedPrecondition),
-        Code::BadSchema | Code::BadVersion | Code::BadLevel | Code::BadMode | Code::BadSubject => {
-            ("invalid", tonic::Code::InvalidArgument)
-        }
-        Code::Late | Code::Unavailable => ("registry-unavailable", tonic::Code::Unavailable),
-    };
-    status::because(reason, Status::new(code, text))
+/// The status of a request that the registry has refused.
+pub(super) fn refused(error: RegistryError) -> Status {
+    // No kind tells a missing login from a missing right.
+    if error.code == Code::NoLogin {
+        return status::because(error.class().reason, Status::unauthenticated(error.text));
+    }
+    status::of(&error)
 }
 
 fn guid(wire: &[u8]) -> Result<u128, Status> {
@@ -64,23 +50,30 @@ fn registration(wire: v1::RegisterSchemaRequest) -> Result<Registration, Status>
     let schema_type = SchemaType::named(&schema_type);
     let schema_type = schema_type.ok_or_else(|| status::invalid(&"the type is `AVRO`, `PROTOBUF` or `JSON`"))?;
     let mut definition = SchemaDefinition::new(schema_type, text);
-    let reference =
-        |it: v1::SchemaReference| SchemaReference::new(it.name, SubjectVersion::new(it.subject, it.version));
+    let reference = |reference: v1::SchemaReference| {
+        SchemaReference::new(reference.name, SubjectVersion::new(reference.subject, reference.version))
+    };
     definition.references = references.into_iter().map(reference).collect();
-    (definition.metadata, definition.rule_set) = (metadata, rule_set);
-    let imported = |it: v1::RegisteredVersion| {
-        let guid = Some(&it.guid[..]).filter(|wire| !wire.is_empty()).map(guid).transpose()?;
-        Ok::<_, Status>(Imported { id: it.id, version: Some(it.version).filter(|it| *it > 0), guid, needs_mode: false })
+    definition.metadata = metadata;
+    definition.rule_set = rule_set;
+    let imported = |numbers: v1::RegisteredVersion| {
+        let guid = if numbers.guid.is_empty() { None } else { Some(guid(&numbers.guid)?) };
+        Ok::<_, Status>(Imported {
+            id: numbers.id,
+            version: (numbers.version > 0).then_some(numbers.version),
+            guid,
+            needs_mode: false,
+        })
     };
     let imported = wire.imported.map(imported).transpose()?;
     Ok(Registration { subject: wire.subject, definition, normalizes: wire.normalizes, imported })
 }
 
 fn definition(definition: SchemaDefinition) -> v1::SchemaDefinition {
-    let reference = |it: SchemaReference| v1::SchemaReference {
-        name: it.name,
-        subject: it.target.subject,
-        version: it.target.version,
+    let reference = |reference: SchemaReference| v1::SchemaReference {
+        name: reference.name,
+        subject: reference.target.subject,
+        version: reference.target.version,
     };
     v1::SchemaDefinition {
         schema_type: definition.schema_type.name().to_owned(),
@@ -94,12 +87,20 @@ fn definition(definition: SchemaDefinition) -> v1::SchemaDefinition {
 /// The changes that a request has. All are checked before the first one is made.
 fn changes(wire: v1::ConfigureSubjectRequest) -> Result<Vec<Change>, RegistryError> {
     let v1::ConfigureSubjectRequest { subject, level, policy, mode } = wire;
-    let (has_config, removes) = (level.is_some() || policy.is_some(), level.as_deref() == Some(""));
-    let asked = ConfigJson { compatibility: level, compatibility_policy: policy, ..ConfigJson::default() };
-    let config = (!removes).then(|| asked.config()).transpose()?;
-    let configure = has_config.then(|| Change::Configure { subject: subject.clone(), config });
-    let mode = mode.map(|name| (!name.is_empty()).then(|| Mode::named(&name)).transpose()).transpose()?;
-    Ok(configure.into_iter().chain(mode.map(|mode| Change::SetMode { subject, mode, is_forced: true })).collect())
+    let mut changes = Vec::new();
+
+    // An empty level removes the subject's own settings, and an empty mode its own mode.
+    if level.is_some() || policy.is_some() {
+        let removes = level.as_deref() == Some("");
+        let asked = ConfigJson { compatibility: level, compatibility_policy: policy, ..ConfigJson::default() };
+        let config = if removes { None } else { Some(asked.config()?) };
+        changes.push(Change::Configure { subject: subject.clone(), config });
+    }
+    if let Some(name) = mode {
+        let mode = if name.is_empty() { None } else { Some(Mode::named(&name)?) };
+        changes.push(Change::SetMode { subject, mode, is_forced: true });
+    }
+    Ok(changes)
 }
 
 impl ApiService {
@@ -136,8 +137,12 @@ impl ApiService {
 
     async fn on_list_subjects(&self, call: Call<v1::ListSubjectsRequest>) -> Result<v1::ListSubjectsResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let subjects = caller.subjects(&self.broker, &wire.after).await.map_err(refused)?.into_iter().map(|it| {
-            v1::SubjectVersions { subject: it.subject, versions: it.versions, deleted_versions: it.deleted_versions }
+        let subjects = caller.subjects(&self.broker, &wire.after).await.map_err(refused)?.into_iter().map(|listed| {
+            v1::SubjectVersions {
+                subject: listed.subject,
+                versions: listed.versions,
+                deleted_versions: listed.deleted_versions,
+            }
         });
         Ok(v1::ListSubjectsResponse { subjects: subjects.collect() })
     }
@@ -178,7 +183,8 @@ impl ApiService {
     async fn on_set_check(&self, call: Call<v1::SetCheckRequest>) -> Result<v1::StreamChecks, Status> {
         let (caller, v1::SetCheckRequest { stream, configs }) = call.into_parts();
         let configs: TopicConfigs = configs.into_iter().map(checked_config).collect::<Result<_, _>>()?;
-        let (is_question, streams) = (configs.is_empty(), self.broker.streams());
+        let is_question = configs.is_empty();
+        let streams = self.broker.streams();
         let topic_configs = SchemaSettings::change_to(&configs);
         let (name, action) = match stream.ok_or_else(|| status::invalid(&"the request names no stream"))? {
             Stream::Name(name) if is_question => (name, Action::FetchMetadata),
@@ -200,6 +206,7 @@ impl ApiService {
                 (name, Action::CreateStream)
             }
         };
+
         let question = caller.ask(Need::on(action, &name)).map_err(status::refused)?;
         streams.hear_of_stream(&name).await;
         let checks = self.broker.schemas().checks_of(&question, &name);

@@ -30,24 +30,34 @@ pub(super) struct Schemas {
 impl Schemas {
     /// Compares the old registry with this cluster's. Nothing is changed.
     pub(super) async fn plan(broker: &Broker, plan: &Plan) -> Result<Self, ArchiveCallError> {
-        let Some(stream) = plan.catalogue.streams.iter().find(|it| it.definition.name.as_str() == SCHEMAS.name) else {
+        let Some(stream) = plan.catalogue.streams.iter().find(|stream| stream.definition.name.as_str() == SCHEMAS.name)
+        else {
             return Ok(Self::default());
         };
-        let is_checked = |it: &&Planned| SchemaSettings::of(&it.stream.definition.overrides.topic_configs).is_on();
+        let is_checked =
+            |planned: &&Planned| SchemaSettings::of(&planned.stream.definition.overrides.topic_configs).is_on();
         let checked = plan.streams.iter().find(is_checked).map(|planned| &planned.stream.definition.name);
         if plan.request.mode.is_mount() {
             // The old cluster goes on giving out ids, so no copy of them would stay right.
             let note = "a mount brings no schemas: decode its messages with the registry of their own cluster";
-            return Ok(Self { old: None, notes: Vec::from_iter(checked.map(|_| note.to_owned())) });
+            let notes = if checked.is_some() { vec![note.to_owned()] } else { Vec::new() };
+            return Ok(Self { old: None, notes });
         }
+
         let mut old = Registry::default();
-        read_schemas(plan).await?.iter().for_each(|(key, value)| old.apply(key, value));
+        for (key, value) in &read_schemas(plan).await? {
+            old.apply(key, value);
+        }
         let has_losses = !plan.archives.losses(std::slice::from_ref(stream)).await?.incomplete.is_empty();
         let lack = "records of `__schemas` are lost or cannot be read, so some messages may lack their schemas";
-        let mut notes = Vec::from_iter((has_losses || old.damage().is_some()).then(|| lack.to_owned()));
+        let mut notes = Vec::new();
+        if has_losses || old.damage().is_some() {
+            notes.push(lack.to_owned());
+        }
         if old.schema_count() == 0 {
             return Ok(Self { old: None, notes });
         }
+
         let reason = match (obstacle(broker, &old).await?, checked) {
             (Some(obstacle), Some(name)) if !plan.request.ignores_schemas => {
                 return Err(Refused(format!(
@@ -86,7 +96,7 @@ async fn obstacle(broker: &Broker, old: &Registry) -> Result<Option<String>, Arc
         return Ok(Some(error.to_string()));
     }
     let request = Authorized::internal(());
-    // Catching up would create `__schemas`, and a trial changes nothing. The change itself compares again.
+    // Catching up would create `__schemas`, and a dry run changes nothing. The change itself compares again.
     let own = match broker.agreed(SCHEMAS.name) {
         Some(_) => broker.schemas().registry(&request).await,
         None => broker.schemas().local_registry(&request),

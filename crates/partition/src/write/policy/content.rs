@@ -1,4 +1,12 @@
-//! The rules for every message of a client, at every listener and in every encoding. A new check goes here.
+//! The rules for every message of a client, at every listener and in every encoding.
+//!
+//! A new check goes into [`ContentRules::check`] if the message and the stream's settings are enough to decide it at
+//! once. Nothing here can wait.
+//!
+//! A check that must wait, for another server or for a thread, goes into the broker's `schemas/checker.rs`. That runs
+//! on the server that has the client, before the partition gets the message. The broker's publishers take only its
+//! `Checked` requests, so no listener can skip it. Note that `SchemaChecker::of` makes a checker only for a stream
+//! with checks by schemas.
 
 use liftbridge_commitlog::Content;
 use thiserror::Error;

@@ -29,7 +29,8 @@ impl SchemaLookup for Stale {
 
 fn rule(stream: &str, check: SchemaCheck, subject: &str) -> Arc<PartRule> {
     let mut settings = SchemaSettings::of(&Default::default()).value;
-    (settings.check, settings.subject) = (check, subject.to_owned());
+    settings.check = check;
+    settings.subject = subject.to_owned();
     Arc::new(PartRule::of_values(stream, &settings).unwrap())
 }
 
@@ -53,7 +54,8 @@ fn registry() -> Logged {
 #[test]
 fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
     use SchemaCheck::{Full, Id, Plain};
-    let (mut table, registry) = (Table::default(), registry());
+    let mut table = Table::default();
+    let registry = registry();
     let cases: [(&str, SchemaCheck, &str, &[u8], &str); _] = [
         ("a", Full, "%-value", b"\0\0\0\0\x02\x06", FITS),
         ("a", Full, "%-value", b"\0\0\0\0\x02\x80", "a-value version 2: the bytes end too early"),
@@ -92,7 +94,8 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
 
 #[test]
 fn the_header_wins_and_a_stale_answer_refuses_nothing() {
-    let (stale, mut validator) = (Stale(registry()), Validator::new(rule("a", SchemaCheck::Full, "%-value")));
+    let stale = Stale(registry());
+    let mut validator = Validator::new(rule("a", SchemaCheck::Full, "%-value"));
     let header = [&[1][..], &stale.0.state.schemas[&2].guid.to_be_bytes()].concat();
     assert_eq!(
         validator.validate(Part { bytes: b"\x06", header: Some(&header) }, &stale),
@@ -118,7 +121,8 @@ fn an_encoded_row_names_its_schema_and_is_decoded() {
         (SchemaCheck::Plain, Some(1), None, r#"{"old":true}"#, b"\x08\x01", 3),
     ];
     for (check, version, message, row, bytes, id) in cases {
-        let (rule, choice) = (rule("p", check, "%-value"), EncoderChoice { version, message: message.map(Into::into) });
+        let rule = rule("p", check, "%-value");
+        let choice = EncoderChoice { version, message: message.map(Into::into) };
         let mut headers = vec![Header { name: VALUE_ID_HEADER.into(), value: "other".into() }];
         let mut value = row.as_bytes().to_vec();
         Encoder::new(&rule, &choice, &registry).unwrap().encode(&mut value, &mut headers, JSON).unwrap();

@@ -8,8 +8,10 @@ use crate::testing::{damaged, quoted};
 
 /// Each kind of record.
 fn history() -> Logged {
-    let (mut registry, mut full) = (Logged::default(), referring(definition(Json, "{ }"), "a/b", 1));
-    (full.metadata, full.rule_set) = (quoted("{'m':1}"), quoted("{'r':2}"));
+    let mut registry = Logged::default();
+    let mut full = referring(definition(Json, "{ }"), "a/b", 1);
+    full.metadata = quoted("{'m':1}");
+    full.rule_set = quoted("{'r':2}");
     registry.put("a/b", definition(Json, "true")).unwrap();
     registry.put("c", full).unwrap();
     let config = Some(Config { level: Some(Level::default()), is_lenient: Some(true), normalizes: Some(false) });
@@ -50,10 +52,7 @@ fn a_record_that_cannot_be_read_stops_changes_and_every_not_found() {
         registry.put("a", avro("int")).unwrap();
         registry.state.apply(key.as_bytes(), value.as_bytes());
         assert!(registry.state.damage().is_some(), "{key}");
-        assert_eq!(
-            (registry.put("a", avro("int")), registry.put("a", avro("long"))),
-            (Ok((1, 1)), Err(Code::NotPermitted))
-        );
+        assert_eq!((registry.put("a", avro("int")), registry.put("a", avro("long"))), (Ok((1, 1)), Err(Code::Damaged)));
         assert_eq!((registry.served(1), registry.served(2)), (Ok(1), Err(Code::Unavailable)));
     }
 }
@@ -86,7 +85,8 @@ proptest! {
         changes in prop::collection::vec(any_change(), 1..60),
         compacted_end: Index,
     ) {
-        let (mut registry, mut given) = (Logged::default(), BTreeMap::new());
+        let mut registry = Logged::default();
+        let mut given = BTreeMap::new();
         for change in changes {
             if let Ok(Outcome::Registered(entry)) = registry.change(&change) {
                 prop_assert_eq!(registry.state.entry(&entry.at), Some(entry.clone()));
@@ -119,7 +119,8 @@ proptest! {
         }),
         change in any_change(),
     ) {
-        let (mut state, mut parts) = (rebuilt(&records[..at.index(records.len())]), bytes.splitn(2, |it| *it == 0));
+        let mut state = rebuilt(&records[..at.index(records.len())]);
+        let mut parts = bytes.splitn(2, |it| *it == 0);
         state.apply(parts.next().unwrap(), parts.next().unwrap_or_default());
         drop((state.decide(&change), state.decide(&Change::Register(Box::new(asked("c", definition(Json, "{}")))))));
     }

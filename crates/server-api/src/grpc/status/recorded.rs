@@ -262,3 +262,12 @@ fn each_refusal_of_a_group_keeps_its_status() {
     lines.add("MoveKafkaGroup", status::of, kafka);
     assert_recorded("tests/refusals/groups.txt", lines.0);
 }
+
+#[test]
+fn each_refusal_of_the_registry_keeps_its_status_and_its_number() {
+    let lines = liftbridge_schemas::Code::ALL.iter().map(|code| {
+        let status = crate::grpc::schemas::refused(code.because(text()));
+        format!("Schemas | {} | REST {} {}", line(&status), code.status(), code.number())
+    });
+    assert_recorded("tests/refusals/schemas.txt", lines);
+}

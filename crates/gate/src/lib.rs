@@ -33,6 +33,7 @@ mod administration;
 mod attaching;
 mod audit_floods;
 mod audit_stream;
+mod bypass_notes;
 mod caller;
 mod change;
 mod clock;

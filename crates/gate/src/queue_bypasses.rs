@@ -4,12 +4,10 @@ use liftbridge_auth::{Action, Kind};
 use liftbridge_broker::{Queue, named_streams, rights_for_copies, targets_of};
 use liftbridge_queues::failed_stream;
 
+use crate::bypass_notes::first_notes;
 use crate::gate::Shared;
 use crate::needs::Need;
 use crate::permissions::Permissions;
-
-/// How many queues the notes name.
-const QUEUES_MAX: usize = 5;
 
 impl Shared {
     /// The notes about reading or writing a stream.
@@ -18,10 +16,8 @@ impl Shared {
             need.resource.kind == Kind::Stream && matches!(need.action, Action::Publish | Action::Subscribe);
         let queues =
             self.broker().ok().filter(|_| is_about_stream).map(|broker| broker.queues().all()).unwrap_or_default();
-        let mut all = queues.iter().filter_map(|queue| note_about(queue, permissions, need));
-        let mut notes = Vec::from_iter(all.by_ref().take(QUEUES_MAX));
-        notes.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more queues")));
-        notes
+        let all = queues.iter().filter_map(|queue| note_about(queue, permissions, need));
+        first_notes(all, "queues")
     }
 }
 

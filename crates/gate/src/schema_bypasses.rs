@@ -3,12 +3,10 @@
 
 use liftbridge_auth::{Action, Authorized};
 
+use crate::bypass_notes::first_notes;
 use crate::gate::Shared;
 use crate::needs::{Need, to_read};
 use crate::permissions::Permissions;
-
-/// How many notes one answer has.
-const NOTES_MAX: usize = 5;
 
 /// Whether the client can give this stream a subject.
 pub(crate) fn may_choose_subject(permissions: &Permissions, stream: &str) -> bool {
@@ -20,10 +18,8 @@ impl Shared {
     pub(crate) fn ways_by_schema_check(&self, permissions: &Permissions, need: Need<'_>) -> Vec<String> {
         let Ok(broker) = self.broker() else { return Vec::new() };
         let chosen = broker.schemas().chosen_subjects(&Authorized::internal(()));
-        let mut all = chosen.iter().filter_map(|it| note_about(it.stream.as_str(), &it.subject, permissions, need));
-        let mut notes = Vec::from_iter(all.by_ref().take(NOTES_MAX));
-        notes.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more checked streams")));
-        notes
+        let all = chosen.iter().filter_map(|it| note_about(it.stream.as_str(), &it.subject, permissions, need));
+        first_notes(all, "checked streams")
     }
 }
 

@@ -2,13 +2,11 @@
 
 use liftbridge_auth::{Action, Kind, Named, Scope};
 
+use crate::bypass_notes::first_notes;
 use crate::gate::Shared;
 use crate::needs::Need;
 use crate::partition_subjects::{PartitionSubjects, has_wildcard, is_wildcard};
 use crate::permissions::Permissions;
-
-/// How many other streams the notes name.
-const STREAMS_MAX: usize = 5;
 
 impl Shared {
     /// The notes about reading or writing a stream.
@@ -22,13 +20,15 @@ impl Shared {
         let is_allowed = permissions.allows(need);
         let is_opposite =
             |other: &&PartitionSubjects<'_>| permissions.allows(Need::on(need.action, other.stream)) != is_allowed;
-        let mut by_streams = streams.iter().filter(is_opposite).filter_map(|other| match is_allowed {
-            true => by_stream(need.action, asked, other),
-            false => by_stream(need.action, other, asked),
+        let by_streams = streams.iter().filter(is_opposite).filter_map(|other| {
+            if is_allowed { by_stream(need.action, asked, other) } else { by_stream(need.action, other, asked) }
         });
-        let by_right = (!is_allowed).then(|| by_right(permissions, need.action, asked)).flatten();
-        let mut notes = Vec::from_iter(by_right.into_iter().chain(by_streams.by_ref().take(STREAMS_MAX)));
-        notes.extend(Some(by_streams.count()).filter(|more| *more > 0).map(|more| format!("and {more} more streams")));
+
+        let mut notes = Vec::new();
+        if !is_allowed {
+            notes.extend(by_right(permissions, need.action, asked));
+        }
+        notes.extend(first_notes(by_streams, "streams"));
         notes
     }
 }
@@ -37,7 +37,9 @@ impl Shared {
 fn by_stream(action: Action, open: &PartitionSubjects<'_>, closed: &PartitionSubjects<'_>) -> Option<String> {
     // Further partitions of both meet only if the streams' own subjects do.
     let subject = open.shared_with(closed.subject).chain(closed.shared_with(open.subject)).next()?;
-    let (passes_on, open, closed) = (!has_wildcard(open.subject), open.stream, closed.stream);
+    let passes_on = !has_wildcard(open.subject);
+    let open = open.stream;
+    let closed = closed.stream;
     match action {
         Action::Publish => passes_on.then(|| {
             format!("the client may publish to `{open}`: with NATS, `{closed}` gets a copy by the subject `{subject}`")

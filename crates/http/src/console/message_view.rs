@@ -49,17 +49,23 @@ pub(super) fn shown_bytes(found: &Match) -> usize {
     liftbridge_broker::record_bytes(&found.record).min(VALUE_BYTES_MAX * 3) + decoded
 }
 
-/// Adds a pair of path and text for each field. The text of a null is null.
+/// Adds a pair of path and text for each field. The text of a null is null. A field with too long a path is left out.
 fn add_fields(prefix: &str, members: Vec<JsonMember<'_>>, depth: usize, fields: &mut Vec<Value>) {
     for JsonMember { name, json } in members {
-        let path = format!("{prefix}{name}");
-        if fields.len() == FIELDS_MAX || path.len() > FIELD_BYTES_MAX {
+        if fields.len() == FIELDS_MAX {
             return;
         }
-        match (depth < FIELD_DEPTH_MAX).then(|| json_members(json)).flatten().filter(|inner| !inner.is_empty()) {
-            Some(inner) => add_fields(&format!("{path}."), inner, depth + 1, fields),
-            None => fields
-                .push(json!([path, (json != "null").then(|| shortened(json_string(json).as_deref().unwrap_or(json)))])),
+        let path = format!("{prefix}{name}");
+        if path.len() > FIELD_BYTES_MAX {
+            continue;
+        }
+
+        let inner = if depth < FIELD_DEPTH_MAX { json_members(json).unwrap_or_default() } else { Vec::new() };
+        if inner.is_empty() {
+            let text = (json != "null").then(|| shortened(json_string(json).as_deref().unwrap_or(json)));
+            fields.push(json!([path, text]));
+        } else {
+            add_fields(&format!("{path}."), inner, depth + 1, fields);
         }
     }
 }
@@ -71,4 +77,18 @@ fn shortened(text: &str) -> String {
 
 fn bytes(bytes: &[u8], most: usize) -> Value {
     json!({ "base64": STANDARD.encode(&bytes[..bytes.len().min(most)]), "size": bytes.len() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fields_after_a_long_name_get_columns() {
+        let long = "n".repeat(FIELD_BYTES_MAX + 1);
+        let value = format!(r#"{{"a":1,"{long}":2,"b":{{"{long}":3,"c":"x"}},"d":null}}"#);
+        let mut fields = Vec::new();
+        add_fields("", json_members(&value).unwrap(), 1, &mut fields);
+        assert_eq!(Value::Array(fields), json!([["a", "1"], ["b.c", "x"], ["d", null]]));
+    }
 }

@@ -40,6 +40,26 @@ impl Leading<'_> {
         self.leader.step(now, if context.is_lapsed() { Event::Lapsed } else { Event::Renewed }, effects);
     }
 
+    /// Sends a message to a follower, with the parts that the replication core leaves to its driver.
+    pub(crate) fn send(&mut self, to: &BrokerId, mut message: Message) {
+        if let Body::Reset { archived_end, .. } | Body::Trimmed { archived_end, .. } = &mut message.body {
+            *archived_end = self.open.context.published_state.archived_end();
+        }
+        if let Body::Append { previous, batches, traces, .. } = &mut message.body
+            && !batches.is_empty()
+        {
+            *traces = self.open.spans.starting_at(previous.end);
+        }
+        if let Err(error) = self.attach_producers(to, &mut message) {
+            // Like a lost message, this one is sent again.
+            let route = &self.open.context.route;
+            tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
+                "a follower needs the state of producers, which cannot be read here");
+            return;
+        }
+        self.open.context.send(to, message);
+    }
+
     /// Gives these events to the leader and carries out its decisions. `waiting_count` tells how many events are in
     /// the partition's mailbox.
     pub(crate) fn lead(

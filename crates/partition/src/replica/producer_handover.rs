@@ -2,7 +2,7 @@
 //! them. The state travels with the first batches, so the follower has it before it has any record.
 
 use bytes::Bytes;
-use liftbridge_commitlog::AppendError;
+use liftbridge_commitlog::{AppendError, LogError};
 use liftbridge_replication::{Body, Message};
 use liftbridge_types::BrokerId;
 
@@ -25,34 +25,16 @@ impl Leading<'_> {
         }
     }
 
-    /// Sends a message to a follower, with the parts that the replication core leaves to its driver.
-    pub(crate) fn send(&mut self, to: &BrokerId, mut message: Message) {
-        if let Body::Reset { archived_end, .. } | Body::Trimmed { archived_end, .. } = &mut message.body {
-            *archived_end = self.open.context.published_state.archived_end();
-        }
-        if let Body::Append { previous, batches, traces, .. } = &mut message.body
-            && !batches.is_empty()
-        {
-            *traces = self.open.spans.starting_at(previous.end);
-        }
+    /// Adds the state to a message that continues the empty log of a follower.
+    pub(super) fn attach_producers(&mut self, to: &BrokerId, message: &mut Message) -> Result<(), LogError> {
         if let Body::Append { previous, producers, .. } = &mut message.body
             && self.open.empty_followers.iter().any(|(id, end)| id == to && *end == previous.end)
         {
             let open = &mut *self.open;
-            match open.producers.load(&open.log, &mut open.damaged) {
-                Ok(held) => {
-                    *producers =
-                        Some(Bytes::from(held.with(|state| state.encode_before(previous.end, STATE_BYTES_MAX))));
-                }
-                // Like a lost message, this one is sent again.
-                Err(error) => {
-                    let route = &open.context.route;
-                    return tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
-                        "a follower needs the state of producers, which cannot be read here");
-                }
-            }
+            let held = open.producers.load(&open.log, &mut open.damaged)?;
+            *producers = Some(Bytes::from(held.with(|state| state.encode_before(previous.end, STATE_BYTES_MAX))));
         }
-        self.open.context.send(to, message);
+        Ok(())
     }
 }
 

@@ -208,10 +208,12 @@ impl LogProducers {
     /// Call this before a batch with a stamp or an id is appended.
     pub(crate) fn prepare_append(&mut self, log: &mut CommitLog, damaged: &mut Damage) -> Result<(), AppendError> {
         self.load(log, damaged)?;
-        if self.file_end.is_none() && log.begin_producers()? {
-            self.file_end = Some(Offset::ZERO);
-        } else if self.file_end.is_none() {
-            self.write(log, log.high_watermark().min(log.durable_end()))?;
+        if self.file_end.is_none() {
+            if log.begin_producers()? {
+                self.file_end = Some(Offset::ZERO);
+            } else {
+                self.write(log, log.high_watermark().min(log.durable_end()))?;
+            }
         } else if self.may_lack_file && !matches!(log.producers_end(), Ok(Some(_))) {
             self.write(log, Offset::ZERO)?;
         }

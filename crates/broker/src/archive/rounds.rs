@@ -176,10 +176,10 @@ impl Uploader {
         trouble
     }
 
-    /// See [`upload`].
+    /// Runs [`upload_to_goals`]. Returns its error, or the reason why it has left a partition out.
     async fn upload(&mut self, node: &Node, open: &mut Vec<Led>, orders: &RoundRequest) -> Option<String> {
         let (uploads, _) = self.announced.as_mut().expect("a process uploads only after it has announced itself");
-        upload(node, uploads, open, orders).await.unwrap_or_else(|error| Some(error.to_string()))
+        upload_to_goals(node, uploads, open, orders).await.unwrap_or_else(|error| Some(error.to_string()))
     }
 }
 
@@ -212,7 +212,7 @@ fn busy_partitions(node: &Node) -> Option<Vec<Led>> {
 
 /// Uploads until every partition has reached its goal. Returns the first reason why one was left out.
 /// The partitions that wait for a transaction stay in `open`.
-async fn upload(
+async fn upload_to_goals(
     node: &Node,
     uploads: &mut Uploads,
     open: &mut Vec<Led>,

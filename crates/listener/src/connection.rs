@@ -83,7 +83,7 @@ impl Opening {
 
 impl Connection {
     /// A connection without encryption. `stopping` is cancelled when the server stops.
-    pub fn plain(stream: TcpStream, peer: SocketAddr, stopping: CancellationToken) -> Self {
+    pub(crate) fn plain(stream: TcpStream, peer: SocketAddr, stopping: CancellationToken) -> Self {
         Self::new(Transport::Plain(stream, peer), stopping)
     }
 
@@ -93,7 +93,7 @@ impl Connection {
     }
 
     /// A connection to the socket in the data directory. `stopping` is cancelled when the server stops.
-    pub fn local(stream: UnixStream, stopping: CancellationToken) -> Self {
+    pub(crate) fn local(stream: UnixStream, stopping: CancellationToken) -> Self {
         Self::new(Transport::Local(stream), stopping)
     }
 
@@ -111,8 +111,8 @@ impl Connection {
         }
     }
 
-    /// The same connection with this place at its listener.
-    pub fn at(self, place: ConnectionPermit) -> Self {
+    /// The same connection with this permit from its listener.
+    pub(crate) fn at(self, place: ConnectionPermit) -> Self {
         Self { place: Some(place), ..self }
     }
 

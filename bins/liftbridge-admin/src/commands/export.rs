@@ -125,6 +125,7 @@ impl Export<'_> {
             self.find_again(first_seen).await?;
             let mut gaps = Gaps::new(is_first);
             let exported = self.export(&mut rows, partition, offsets, &mut gaps).await;
+            // An export that has ended early has left its file open. The rows that it has read are kept.
             self.finish_file()?;
             self.losses.check_gaps(&self.report, partition, gaps).await;
             failed_count += exported.map_or_else(|failure| self.pass_over(failure), |()| Ok(0))?;
@@ -195,6 +196,7 @@ impl Export<'_> {
                 outcome => {
                     outcome?;
                     gaps.note(left.clone());
+                    // The rows must be in a finished file before `pass`, or the export would skip them after a crash.
                     self.finish_file()?;
                     // Damage at the end may be repaired before the next round.
                     return if has_skipped { Ok(()) } else { Ok(self.table.pass(partition.get(), left.end)?) };

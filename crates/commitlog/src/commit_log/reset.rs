@@ -17,7 +17,8 @@ impl CommitLog {
     /// in between were removed on the leader and will not follow.
     ///
     /// # Errors
-    /// When the storage fails. The log is then read-only until it is opened again.
+    /// When the storage fails. Some or all records may then be gone, and the log may be read-only until it is opened
+    /// again.
     pub fn reset(&mut self, start: Offset) -> Result<(), AppendError> {
         // After a trim, the log may start inside its first segment.
         let first = self.shared.segments().first().map_or(self.log_start(), |first| first.base());

@@ -197,7 +197,7 @@ impl Shared {
         !state.users.is_empty() || !self.config.stores.is_empty() || self.config.issuer.is_some()
     }
 
-    /// Makes every client's permissions anew, because a store has other users than before.
+    /// Computes every client's permissions again, because a store has other users than before.
     pub(crate) fn renew_view(&self) {
         self.change_view(|_| {});
     }

@@ -39,9 +39,9 @@ struct Connection {
     /// The client as far as the connection shows it.
     actor: Actor,
     resources: ConnectionResources,
-    /// Its place in the quota of its address.
+    /// Its permit from the quota of its address.
     place: Result<Option<Slot>, Refusal>,
-    /// Its places in the quotas of its users.
+    /// Its permits from the quotas of its users.
     slots: Mutex<Vec<Slot>>,
     /// The latest last.
     callers: Mutex<Vec<Remembered>>,
@@ -53,7 +53,7 @@ impl Gate {
         self.visit_at(None, arrival)
     }
 
-    /// Begins to serve a connection that has this place at its listener.
+    /// Begins to serve a connection that has this permit from its listener.
     pub fn visit_at(
         &self,
         place: Option<ConnectionPermit>,

@@ -1,4 +1,4 @@
-//! How a session logs in: by a password, by SASL or by a token. Each outcome is recorded.
+//! How a client logs in: by a password, by SASL or by a token. Each outcome is recorded.
 
 mod passwords;
 mod sasl;

@@ -76,7 +76,7 @@ impl ConnectionResources {
     /// A client with a certificate has logged in by its handshake.
     pub(crate) fn new(place: Option<ConnectionPermit>, owner: Owner) -> Self {
         if let Some(place) = place.as_ref().filter(|_| owner.user_name().is_some()) {
-            // Its first request is told if there is no place.
+            // Its first request is told if the limit is reached.
             let _ = place.admit(&owner);
         }
         Self { place, allowance: Allowance::default(), owner: Mutex::new(owner) }

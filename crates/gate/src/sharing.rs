@@ -1,4 +1,4 @@
-//! How listeners get memory, places and turns for their clients. `liftbridge-pool` has the rules of sharing them.
+//! How listeners get memory, permits and turns for their clients. `liftbridge-pool` has the rules of sharing them.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::refusal::Refusal;
 
 /// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
 const WELCOME: Need<'_> = Need::on_cluster(Action::FetchMetadata);
-/// The most strangers of a listener whose users have all places. Open files are scarce then.
+/// The most strangers of a listener whose users have all permits. Open files are scarce then.
 const SPARE_CONNECTIONS_MAX: usize = 32;
 
 const TOO_MANY: &str = "too many connections: close some, or raise `limits.connections` of the server";
 
 impl Gate {
-    /// The places of a listener for clients.
+    /// The permits of a listener for clients.
     pub fn connection_limiter(&self, protocol: Protocol, connections_max: usize) -> ConnectionLimiter {
         let purpose = match protocol {
             Protocol::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
@@ -72,7 +72,7 @@ impl Caller {
 }
 
 impl GateSession {
-    /// The connection's place at its listener.
+    /// The connection's permit from its listener.
     pub fn place(&self) -> Option<&ConnectionPermit> {
         self.resources().place.as_ref()
     }

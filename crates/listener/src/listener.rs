@@ -58,11 +58,11 @@ pub struct ListenerConfig {
     pub name: &'static str,
     /// What its clients speak.
     pub flavor: HttpFlavor,
-    /// The places of its connections.
+    /// The permits of its connections.
     pub limiter: ConnectionLimiter,
     /// Whether its connections take turns on the processors. Those of other servers do not.
     pub takes_turns: bool,
-    /// The text for a client that gets no place, before its connection is closed. Only without encryption.
+    /// The text for a client that gets no permit, before its connection is closed. Only without encryption.
     pub refusal: &'static [u8],
     /// Its certificates; `None` = no encryption.
     pub tls: Option<Arc<Tls>>,

@@ -115,8 +115,8 @@ impl Controller {
         if self.options.voters_max != 0 && voters >= self.options.voters_max {
             return None;
         }
-        let mut listening = state.nodes.iter().filter(|(_, node)| !node.voter).map(|(id, _)| id);
-        listening.find(|id| has_caught_up(*id)).map(MembershipChange::Promote)
+        let mut learners = state.nodes.iter().filter(|(_, node)| !node.voter).map(|(id, _)| id);
+        learners.find(|id| has_caught_up(*id)).map(MembershipChange::Promote)
     }
 }
 

@@ -11,8 +11,8 @@
 //!
 //! There are two connections:
 //!
-//! - The task [`message_connection`] has all subscriptions: those of partitions, and those by which servers
-//!   of the cluster ask each other questions ([`mailboxes`]).
+//! - Messages come in over [`message_connection`]. It has all subscriptions: those of partitions, and those by which
+//!   servers of the cluster ask each other questions ([`mailboxes`]).
 //! - Messages go out over the connection of the client library ([`outbox`]). It has no subscriptions: the library
 //!   closes the connection when it gets a message that it cannot parse, and any publisher can send one.
 

@@ -25,8 +25,8 @@ const WINDOW_MESSAGES: usize = 16_384;
 
 /// The outcomes of one call's messages, in the order in which they become known.
 ///
-/// Invariant: each accepted message whose outcome has not left takes one place in the window. One more place is taken
-/// while the intake waits for a message.
+/// Invariant: each accepted message whose outcome has not left holds one permit of the window. One more permit is held
+/// while the call waits for its next message.
 pub(crate) struct Outcomes {
     replies: ReplyQueue,
     /// Outcomes that have not left yet.
@@ -55,7 +55,7 @@ pub(crate) fn take_in(
                 let Ok(place) = places.acquire().await else { return Ok(None) };
                 let message = messages.message().await?;
                 if message.is_some() {
-                    // The place is returned when the outcome leaves.
+                    // The permit is returned when the outcome leaves.
                     place.forget();
                 }
                 Ok::<_, Status>(message)

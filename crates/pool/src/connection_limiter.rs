@@ -1,6 +1,6 @@
 //! The connections of one listener, before and after their login.
 //!
-//! A new connection is a *stranger* until it is admitted for a user. Strangers use only the places that users leave
+//! A new connection is a *stranger* until it is admitted for a user. Strangers use only the permits that users leave
 //! free, and a few spare ones. When these run out, the oldest stranger of the address with the most makes way. So
 //! strangers never keep a user out, and a client has as much time for its login as the others take to open that many
 //! connections.
@@ -37,7 +37,7 @@ pub struct ConnectionLimits {
     pub purpose: Purpose,
     /// How many connections users may have, without the reserve.
     pub connections_max: usize,
-    /// How many strangers there may be while users have all places.
+    /// How many strangers there may be while users have all permits.
     pub spare: usize,
     /// How long a connection may stay a stranger.
     pub login_time: Duration,
@@ -72,7 +72,7 @@ struct Strangers {
     arrivals: u64,
 }
 
-/// The place of one connection. Cheap to clone. It is free again when the last clone is dropped.
+/// The permit of one connection. Cheap to clone. It is free again when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ConnectionPermit(Arc<PermitState>);
 
@@ -137,7 +137,7 @@ impl ConnectionLimiter {
         self.0.config.scheduler.of(&Owner::at(Ipv4Addr::UNSPECIFIED.into())).take(accepting).await;
     }
 
-    /// The place of a new connection. `None` = it has to be closed at once.
+    /// The permit of a new connection. `None` = it has to be closed at once.
     pub fn arrive(&self, from: IpAddr) -> Option<ConnectionPermit> {
         let Shared { config, admitted, .. } = &*self.0;
         let (address, is_open, pushed_out) = (Owner::at(from), (config.is_open)(), CancellationToken::new());
@@ -163,7 +163,7 @@ impl ConnectionLimiter {
         if strangers.count >= config.spare + config.connections_max.saturating_sub(admitted.used()) {
             let own_count = strangers.by_address.get(address).map_or(0, BTreeMap::len);
             // Refused clients that pushed each other out would connect again without a pause. But each address gets
-            // one place, because its client may log in as a user that has room.
+            // one permit, because its client may log in as a user that has room.
             let may_push_out = |count: usize| !is_refused || own_count == 0 || count > own_count + 1;
             let busiest = strangers.by_address.iter().max_by_key(|(_, connections)| connections.len());
             let busiest = busiest.filter(|(_, connections)| may_push_out(connections.len()));
@@ -217,7 +217,7 @@ impl ConnectionPermit {
         &self.0.turns
     }
 
-    /// Whether it is a stranger because there was no place for it.
+    /// Whether it is a stranger because the limit was reached.
     pub fn is_refused(&self) -> bool {
         self.is_stranger() && self.0.was_refused.load(Ordering::Relaxed)
     }
@@ -233,7 +233,7 @@ impl ConnectionPermit {
         if present.is_some_and(|present| present.user_name().is_some() || owner.user_name().is_none()) {
             return Ok(());
         }
-        // The place that it has as an address may be the last one.
+        // The permit that it has as an address may be the last one.
         let was_admitted = claim.take().is_some();
         *claim = limiter.admitted.try_take(Some(owner), 1);
         if claim.is_none() {

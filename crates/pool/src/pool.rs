@@ -18,7 +18,7 @@ use crate::ledger::{Holder, Ledger};
 const REFUSED: &str = "liftbridge_limit_refused_total";
 /// The log has at most one line about each limit in this time.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
-/// A small limit of places gets a reserve of this many. One client needs several places to do anything.
+/// A small limit of permits gets a reserve of this many. One client needs several permits to do anything.
 const RESERVED_PLACES_MIN: usize = 32;
 
 /// Registers a description of each metric.
@@ -72,7 +72,7 @@ impl Refusals {
     }
 }
 
-/// Memory or places that all clients share. Cheap to clone; all clones are the same pool.
+/// Memory or permits that all clients share. Cheap to clone; all clones are the same pool.
 #[derive(Clone, Debug)]
 pub struct Pool(Arc<Shared>);
 
@@ -91,7 +91,7 @@ impl Pool {
         Self::new(purpose, bytes - bytes / 4, bytes / 4)
     }
 
-    /// A pool of places. The reserve comes on top, because one application may need as many as its operator has set.
+    /// A pool of permits. The reserve comes on top, because one application may need as many as its operator has set.
     pub fn of_places(purpose: Purpose, count: usize) -> Self {
         Self::new(purpose, count, (count / 8).max(count.min(RESERVED_PLACES_MIN)))
     }

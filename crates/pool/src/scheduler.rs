@@ -1,9 +1,9 @@
 //! Shares the processors between users.
 //!
 //! The runtime runs ready tasks in their order. So a user with ten thousand ready calls would be ten thousand places
-//! ahead of every other user, and of the cluster's heartbeats. Here a user's tasks form a *task group*. When it has
-//! used its slice of time, one of its tasks goes to the end of the runtime's queue, and the others stand aside until
-//! that one is back. While a processor is idle no task waits, so a user who is alone keeps all processors.
+//! ahead of every other user, and of the cluster's heartbeats. Here a user's tasks form a *task group*. When a group
+//! has used its slice of time, one of its tasks goes to the end of the runtime's queue, and the others stand aside
+//! until that one is back. While a processor is idle no task waits, so a user who is alone keeps all processors.
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::{Pin, pin};
@@ -69,7 +69,7 @@ struct WaitList {
     tickets: u64,
 }
 
-/// The group of one connection: that of its address, and that of its user after a login. Cheap to clone.
+/// The task group of one connection: that of its address, and that of its user after a login. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SchedulerHandle(Arc<ConnectionGroups>);
 

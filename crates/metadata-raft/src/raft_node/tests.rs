@@ -30,7 +30,7 @@ fn servers_join_catch_up_and_vote() {
 }
 
 #[test]
-fn the_number_of_voters_is_bounded_and_a_listener_votes_when_a_voter_is_removed() {
+fn the_number_of_voters_is_bounded_and_a_learner_votes_when_a_voter_is_removed() {
     let mut world = World::new(2);
     world.voters_max = 3;
     world.found();

@@ -47,7 +47,7 @@ pub(crate) struct Acceptor {
     pub(crate) slow_told: LogThrottle,
 }
 
-/// A client that has a place.
+/// A client that has a permit.
 struct AcceptedClient {
     id: u64,
     address: SocketAddr,
@@ -77,7 +77,7 @@ impl Acceptor {
     fn receive(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, tasks: &TaskTracker) {
         let id = self.client_count.fetch_add(1, Ordering::Relaxed) + 1;
         let terms = self.terms.subscribe();
-        // A client without a place may stay for its login, which can show that it is another user.
+        // A client over the limit may stay for its login, which can show that it is another user.
         let may_log_in = || self.session.gate.heeds_credentials() || terms.known().authorization.is_required();
         let Some(place) = self.limiter.arrive(address.ip()).filter(|place| !place.is_refused() || may_log_in()) else {
             self.dispatch.traffic.refused(Refused::Limit);

@@ -62,7 +62,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// No subscribers. Clients get the messages that `gate` allows them.
+    /// A router without subscribers. Clients get the messages that `gate` allows them.
     pub(crate) fn new(gate: Gate) -> Self {
         Self { gate, subscribers: RwLock::default(), version: AtomicU64::new(0) }
     }

@@ -93,7 +93,7 @@ impl<T: TreeEntry> SubjectTree<T> {
         push(&mut node.here, subscriber);
     }
 
-    /// Removes the subscriber with this place from the subscribers of exactly this subject.
+    /// Removes the subscriber with this index from the subscribers of exactly this subject.
     pub(crate) fn remove(&mut self, subject: &str, place: &ListIndex) -> Option<T> {
         self.root.remove(subject.split('.'), place)
     }

@@ -16,17 +16,17 @@ use parking_lot::Mutex;
 pub(crate) use active_queue::{ActiveQueue, QueueInner, QueueTask, isolation_of};
 pub(crate) use memory::QueueMemory;
 pub(crate) use partition_reader::{PartitionReader, Unreadable};
-pub(crate) use read_buffers::TakeStep;
+pub(crate) use read_buffers::{ByteLimit, TakeStep};
 
 use crate::reports::QueueMetrics;
 
-/// The queues that have a member or due work here. Any other queue has no task and no memory.
+/// The queues that have a worker or due work here. Any other queue has no task and no memory.
 #[derive(Debug)]
 pub(crate) struct ActiveQueues {
     /// By id. Lock it before a queue.
     pub(crate) all: Mutex<BTreeMap<u64, Arc<ActiveQueue>>>,
     pub(crate) memory: Arc<QueueMemory>,
-    /// Counts the takes of members without a connection, so that each begins at another leader.
+    /// Counts the takes of workers without a connection, so that each begins at another leader.
     pub(crate) take_count: AtomicUsize,
     /// What the last scrape has measured.
     pub(crate) measured: Mutex<Arc<[QueueMetrics]>>,
@@ -34,8 +34,12 @@ pub(crate) struct ActiveQueues {
 
 impl ActiveQueues {
     pub(crate) fn new(bytes_max: u64) -> Self {
-        let (all, take_count, measured) = Default::default();
-        Self { all, memory: Arc::new(QueueMemory::new(bytes_max)), take_count, measured }
+        Self {
+            all: Mutex::default(),
+            memory: Arc::new(QueueMemory::new(bytes_max)),
+            take_count: AtomicUsize::new(0),
+            measured: Mutex::default(),
+        }
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<Arc<ActiveQueue>> {

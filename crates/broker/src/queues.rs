@@ -1,12 +1,13 @@
-//! Queues on this server. `liftbridge-queues` decides, and `queue_state` has what is in memory.
+//! Queues on this server. `liftbridge-queues` decides, and `queue_state` has what is in memory. The head of that crate
+//! defines the terms, and follows one message through these files.
 //!
 //! | file | job |
 //! |---|---|
 //! | `definitions` | creates, changes and deletes queues |
 //! | `storing` | the way to the states in `__queues`, and the upkeep of those that are kept here |
 //! | `leader_task` | the task of a queue at a leader: loads partitions, runs timers, writes states |
-//! | `worker` | a member at a leader |
-//! | `taking` | takes and settles at any server, for members without a connection |
+//! | `worker` | a worker at a leader |
+//! | `taking` | takes and settles at any server, for workers without a connection |
 //! | `dead_lettering`, `reports` | dead letters and retry streams |
 //! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
@@ -49,7 +50,7 @@ use crate::streams::{LocalPartition, LocalStream};
 #[derive(Clone, Debug)]
 pub struct UseQueue(pub Arc<Queue>);
 
-/// A partition whose messages a queue gives.
+/// A partition whose messages a queue delivers.
 struct InputPartition {
     id: StateId,
     stream: Arc<LocalStream>,
@@ -91,7 +92,10 @@ impl QueueCalls<'_> {
 
     fn check_running(self) -> Result<(), QueueError> {
         let is_running = self.node.member.lifecycle.is_running() && self.node.member.has_opened();
-        is_running.then_some(()).ok_or_else(|| QueueError::unavailable("this server is starting or stopping"))
+        if !is_running {
+            return Err(QueueError::unavailable("this server is starting or stopping"));
+        }
+        Ok(())
     }
 
     fn with_id(self, id: u64) -> Option<Arc<Queue>> {
@@ -108,7 +112,7 @@ impl QueueCalls<'_> {
         })
     }
 
-    /// The partitions whose messages a queue gives, by stream name.
+    /// The partitions whose messages a queue delivers, by stream name.
     fn partitions_of(self, queue: &Queue) -> Vec<InputPartition> {
         let mut all = Vec::new();
         for (name, queued) in sources(queue) {
@@ -136,19 +140,16 @@ impl QueueCalls<'_> {
     }
 
     fn leader_of(self, stream_partition: StreamPartition) -> Result<BrokerId, QueueError> {
-        let leader = self
-            .node
-            .replicas
-            .streams
-            .get_by_id(stream_partition.stream)
-            .and_then(|it| it.partition(stream_partition.partition)?.leader());
+        let stream = self.node.replicas.streams.get_by_id(stream_partition.stream);
+        let leader = stream.and_then(|stream| stream.partition(stream_partition.partition)?.leader());
         leader.ok_or_else(|| {
             QueueError::unavailable(format_args!("partition {} has no leader", stream_partition.partition))
         })
     }
 }
 
-/// The streams whose messages a queue gives. One with reports gives only those, and only to the server.
+/// The streams whose messages a queue delivers. A queue with reports delivers only its stream of reports, and only to
+/// the server.
 fn sources(queue: &Queue) -> impl Iterator<Item = (&str, &QueuedStream)> {
     let failed = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
     let all = queue.streams.iter().map(|(name, queued)| (name.as_str(), queued));

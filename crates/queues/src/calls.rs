@@ -42,11 +42,11 @@ pub struct StoreAnswer {
     pub states: Vec<State>,
     /// See [`StoreAction::Describe`].
     pub progress: Vec<Progress>,
-    /// Whether the store's server has no memory for more open messages of the queue.
+    /// Whether the store's server has no memory for more pending messages of the queue.
     pub is_full: bool,
 }
 
-/// Asks a leader for messages, for a member without a connection.
+/// Asks a leader for messages, for a worker without a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Take {
     /// The id of the queue.
@@ -61,11 +61,11 @@ pub struct Take {
     pub bytes_max: usize,
     /// How long to wait for the first message.
     pub wait: Duration,
-    /// Whether the member has messages of other leaders. Then it gets no suspect.
+    /// Whether the worker has messages of other leaders. Then it gets no suspect.
     pub holds_others: bool,
 }
 
-/// Messages of one partition that are given together.
+/// Messages of one partition that are delivered together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     /// The partition.
@@ -74,11 +74,11 @@ pub struct Delivery {
     pub batch: Batch,
     /// Their offsets, ascending.
     pub offsets: Vec<Range<Offset>>,
-    /// The number of this try, from 1.
+    /// The number of this attempt, from 1.
     pub tries: u16,
     /// See [`Ticket::serial`](crate::Ticket::serial).
     pub serial: u64,
-    /// Whether it is a suspect, which its member must hold alone.
+    /// Whether it is a suspect, which its worker must hold alone.
     pub is_suspect: bool,
 }
 
@@ -126,7 +126,7 @@ pub struct AskProgress {
 pub struct LeaderProgress {
     /// The partitions that it has loaded.
     pub partitions: Vec<Progress>,
-    /// The names of the members that it has.
+    /// The names of the workers that it has.
     pub workers: Vec<String>,
     /// Why it cannot load, save or copy.
     pub trouble: Option<String>,
@@ -150,7 +150,7 @@ pub struct ChangePartition {
 pub enum PartitionChange {
     /// All messages before this offset are done, and no others.
     Seek(Offset),
-    /// These messages are open again, without tries.
+    /// These messages become available again, with a delivery count of 0.
     Redeliver(Vec<OriginalMessage>),
 }
 

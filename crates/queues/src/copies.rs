@@ -16,9 +16,10 @@ const DEAD_LETTER_PREFIX: &str = "Liftbridge-Dead-";
 const RETRY_PREFIX: &str = "Liftbridge-Retry-";
 /// Kafka's own dead letters have these.
 const KAFKA_DLQ_PREFIX: &str = "__dlq.errors.";
-/// With these, the copy would expire, or pass for a duplicate.
+/// These headers of the original get the prefix `Original-`. Otherwise the copy would expire, or be dropped as a
+/// duplicate.
 const RENAMED_HEADERS: [&str; 4] = [MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, DUPLICATE_HEADER, TIME_TO_LIVE_HEADER];
-/// The ids of copies begin so.
+/// The prefix of the message id of each copy.
 const ID_PREFIX: &str = "__queue:";
 
 /// Where a message was published.
@@ -65,7 +66,7 @@ pub struct DeadLetter {
     pub queue: String,
     /// Where it was published.
     pub origin: Origin,
-    /// How often it was given.
+    /// How often it was delivered.
     pub tries: u16,
     /// Why it is dead.
     pub reason: Reason,
@@ -124,7 +125,7 @@ impl DeadLetter {
 pub struct RetryHeaders {
     /// Where it was published.
     pub origin: Origin,
-    /// The number of the try that this copy is for. The original was the first.
+    /// The number of the attempt that this copy is for. The original was the first.
     pub tries: u16,
 }
 
@@ -135,7 +136,7 @@ impl RetryHeaders {
         copy(record, header_values.map(|(name, text)| header(RETRY_PREFIX, name, text)).collect(), id)
     }
 
-    /// `None` if the record has no such mark.
+    /// `None` if the record lacks these headers.
     pub fn of(record: &Record) -> Option<Self> {
         Some(Self { origin: Origin::of(record, RETRY_PREFIX)?, tries: parse_header(record, RETRY_PREFIX, "Tries")? })
     }
@@ -161,6 +162,7 @@ fn copy(record: &Record, mut added: Vec<Header>, id: &str) -> Message {
         }
     };
     let mut headers = Vec::from_iter(record.headers.iter().filter(|header| !is_ours(header)).map(renamed));
+
     // The log's format has no room for more.
     if headers.len() + added.len() > HEADER_COUNT_MAX {
         let left_out = headers.split_off(HEADER_COUNT_MAX - added.len() - 1);
@@ -175,7 +177,8 @@ fn header(prefix: &str, name: &str, text: String) -> Header {
 }
 
 fn parse_header<T: FromStr>(record: &Record, prefix: &str, name: &str) -> Option<T> {
-    let header = record.headers.iter().rfind(|it| it.name.strip_prefix(prefix.as_bytes()) == Some(name.as_bytes()))?;
+    let has_name = |header: &&Header| header.name.strip_prefix(prefix.as_bytes()) == Some(name.as_bytes());
+    let header = record.headers.iter().rfind(has_name)?;
     str::from_utf8(&header.value).ok()?.parse().ok()
 }
 
@@ -195,7 +198,9 @@ mod tests {
     }
 
     fn letter(has_body: bool) -> DeadLetter {
-        let (stream_id, offset, time) = (StreamId::new(3), Offset::new(7), Timestamp::from_nanos(9));
+        let stream_id = StreamId::new(3);
+        let offset = Offset::new(7);
+        let time = Timestamp::from_nanos(9);
         let origin = Origin { stream: "orders".into(), stream_id, partition: PartitionId::default(), offset, time };
         DeadLetter { queue: "billing".into(), origin, tries: 5, reason: Reason::Tries, error: "no".into(), has_body }
     }

@@ -1,14 +1,15 @@
 //! One queue in the partitions that one server leads. It decides who gets which message, and what each answer means.
-//! Its shell reads the messages, writes the states and copies the dead letters.
+//! The broker reads the messages, writes the states and copies the dead letters.
 //!
 //! Invariants:
-//! - Every offset before a partition's `next_offset` is done or in exactly one open range.
+//! - Every offset before a partition's `next_offset` is done or in exactly one pending range.
 //! - A message has at most one serial that settles it.
-//! - Each change of an open range marks its page. A write has all marked pages and `next_offset`, so what is stored was
-//!   the whole state at one moment.
-//! - An answer or a copy that needs a change waits for the [`Receipt`] of that change.
+//! - Each change of a pending range marks its page. A write has all marked pages and `next_offset`, so what is stored
+//!   was the whole state at one moment.
+//! - No verdict is confirmed and no dead letter is published before the write with that change is committed.
 
 mod admin;
+mod dead_lettering;
 mod delivery;
 mod saving;
 mod settling;
@@ -26,18 +27,18 @@ use liftbridge_types::{Offset, QueueSettings};
 use crate::pending_ranges::PendingRanges;
 use crate::state::{Head, Page, PendingRange, Phase, State, StreamPartition};
 
-pub use admin::{DeadLetterRange, DeadLetterResult};
+pub use dead_lettering::{DeadLetterRange, DeadLetterResult};
 pub use delivery::{DeliveredOffsets, Offer};
-pub use saving::Receipt;
 use saving::Writes;
+pub use saving::{Receipt, WriteOutcome};
 pub use settling::{AppliedSettlement, NotHeld, retry_delay};
 use workers::Workers;
-pub use workers::{Assignment, LeaveReason, WorkerId};
+pub use workers::{Assignment, LeaveReason, Suspects, WorkerId};
 
-/// The memory of an open message that has a range of its own. Each counts so much from the start, because an answer
+/// The memory of a pending message that has a range of its own. Each counts so much from the start, because an answer
 /// can split a range and must never be refused.
 const PENDING_MESSAGE_BYTES: u64 = 256;
-/// The memory of a partition without open messages.
+/// The memory of a partition without pending messages.
 const PARTITION_BYTES: u64 = 512;
 
 /// One queue on one server.
@@ -49,56 +50,58 @@ pub struct Dispatcher {
     pending: PendingRanges,
     /// The partitions that have offsets from their `next_offset` on.
     with_backlog: BTreeSet<StreamPartition>,
-    /// The partition that gave new messages last. The others come first.
+    /// The partition that delivered new messages last. The others come first.
     last_served: Option<StreamPartition>,
     /// Partitions whose new messages cannot be read, with the time of the next attempt.
     postponed: BTreeMap<StreamPartition, Millis>,
     workers: Workers,
     writes: Writes,
     /// How many more bytes it may take.
-    room: u64,
+    free_bytes: u64,
 }
 
 #[derive(Debug)]
 struct Partition {
     head: Head,
-    /// The end of what can be given.
+    /// The end of what can be delivered.
     end: Offset,
+    /// The serial in the tickets of the newest delivery.
     last_serial: u64,
+    /// The numbers of the pages that the next write must include.
     changed_pages: BTreeSet<u64>,
     /// Messages that are done, and are not stored as done yet.
     unsaved_count: u64,
     /// The newest write that has this partition and is committed.
     saved_write: u64,
+    /// Why its messages cannot be read.
     trouble: Option<String>,
 }
 
 impl Dispatcher {
-    /// A queue without partitions and members.
+    /// A queue without partitions and workers.
     pub fn new(settings: QueueSettings, now: Millis) -> Self {
-        let (partitions, pending, with_backlog, postponed, workers, writes) = Default::default();
         Self {
             settings,
             now,
-            partitions,
-            pending,
-            with_backlog,
+            partitions: BTreeMap::new(),
+            pending: PendingRanges::default(),
+            with_backlog: BTreeSet::new(),
             last_served: None,
-            postponed,
-            workers,
-            writes,
-            room: u64::MAX,
+            postponed: BTreeMap::new(),
+            workers: Workers::default(),
+            writes: Writes::default(),
+            free_bytes: u64::MAX,
         }
     }
 
-    /// The settings count from the next try on.
+    /// The settings count from the next attempt on.
     pub fn set_settings(&mut self, settings: QueueSettings) {
         self.settings = settings;
     }
 
-    /// Tells how many more bytes it may take. Without any, it gives no new message.
+    /// Tells how many more bytes it may take. Without any, it delivers no new message.
     pub fn set_free_bytes(&mut self, bytes: u64) {
-        self.room = bytes;
+        self.free_bytes = bytes;
     }
 
     /// The memory that it counts for.
@@ -110,29 +113,44 @@ impl Dispatcher {
 
     /// Begins to serve a partition, whose log agrees with the state only before `agreed_end`.
     pub fn load(&mut self, mut state: State, agreed_end: Offset) {
-        let (stored, stream_partition) = (state.clone(), state.head.id.stream_partition);
+        let stored = state.clone();
+        let stream_partition = state.head.id.stream_partition;
         self.unload(stream_partition);
+
+        // The log may have lost its tail and reused those offsets. Without the cut, the new messages there would count
+        // as done and never be delivered.
         state.cut_at(agreed_end);
         let changed = state.pages.iter().zip(&stored.pages).filter(|(page, before)| page != before);
         let changed_pages = changed.map(|(page, _)| page.number).collect();
         let head = Head { next_offset_epoch: state.head.leader_epoch, ..state.head };
-        // The tickets of other loads must not fit. 0 is no serial.
+
+        // A ticket from an earlier load must not settle a delivery of this one. Each load has another term in its head,
+        // so the checksum starts it in another block of serials. 0 is reserved for "no ticket".
         let last_serial = (u64::from(crc32fast::hash(&head.encode())) + 1) << 30;
-        let (end, trouble) = (head.next_offset, None);
-        let partition = Partition { head, end, last_serial, changed_pages, unsaved_count: 0, saved_write: 0, trouble };
+        let partition = Partition {
+            head,
+            end: head.next_offset,
+            last_serial,
+            changed_pages,
+            unsaved_count: 0,
+            saved_write: 0,
+            trouble: None,
+        };
         self.partitions.insert(stream_partition, partition);
         if state != stored {
             self.save(stream_partition);
         }
+
         for mut pending in state.pages.into_iter().flat_map(|page| page.pending) {
             if let Phase::Waiting { due, delay } = &mut pending.phase {
+                // The former leader's clock may have been ahead. No message waits for more than its whole delay.
                 *due = self.now.saturating_add(*delay).min(*due);
             }
             self.pending.put(stream_partition, pending);
         }
     }
 
-    /// Forgets a partition. Its tickets are over, and its changes that are not committed are in doubt.
+    /// Forgets a partition. Its tickets expire, and its changes that are not committed are in doubt.
     pub fn unload(&mut self, stream_partition: StreamPartition) {
         if self.partitions.remove(&stream_partition).is_some() {
             self.pending.cut(stream_partition, &(Offset::ZERO..Offset::MAX), |_| true);
@@ -151,7 +169,7 @@ impl Dispatcher {
     pub fn set_readable_end(&mut self, stream_partition: StreamPartition, end: Offset) {
         let Some(partition) = self.partitions.get_mut(&stream_partition) else { return };
         partition.end = end;
-        self.update_next_offset(stream_partition, None);
+        self.update_backlog(stream_partition);
     }
 
     /// Ends the locks and the delays that are due. Call it before each request.
@@ -187,9 +205,14 @@ impl Dispatcher {
         self.workers.is_empty() && !self.pending.has_work_under_way() && self.writes.is_idle()
     }
 
-    fn update_next_offset(&mut self, stream_partition: StreamPartition, next_offset: Option<Offset>) {
+    fn set_next_offset(&mut self, stream_partition: StreamPartition, next_offset: Offset) {
         let Some(partition) = self.partitions.get_mut(&stream_partition) else { return };
-        partition.head.next_offset = next_offset.unwrap_or(partition.head.next_offset);
+        partition.head.next_offset = next_offset;
+        self.update_backlog(stream_partition);
+    }
+
+    fn update_backlog(&mut self, stream_partition: StreamPartition) {
+        let Some(partition) = self.partitions.get(&stream_partition) else { return };
         if partition.head.next_offset < partition.end {
             self.with_backlog.insert(stream_partition);
         } else {
@@ -199,7 +222,8 @@ impl Dispatcher {
 
     /// Marks the pages of these offsets for the next write of their partition, and returns the partition.
     fn mark_dirty(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> &mut Partition {
-        let partition = self.partitions.get_mut(&stream_partition).expect("only loaded partitions have open messages");
+        let partition =
+            self.partitions.get_mut(&stream_partition).expect("only loaded partitions have pending messages");
         let last = offsets.end.previous().unwrap_or_default();
         partition.changed_pages.extend(Page::number_of(offsets.start)..=Page::number_of(last));
         partition

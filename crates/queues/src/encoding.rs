@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! id     queue  generation  stream  partition
-//! head   id  leader epoch  term  write  confirmed  reach  reach epoch  8 totals
+//! head   id  leader epoch  term  write  confirmed  next offset  its epoch  8 totals
 //! page   number  range ...
-//! range  start in the page  count  tries  silences  opened at  phase
-//! phase  0 (free)  |  1 (waiting)  due  delay  |  2 (leaving)  reason  at  error
+//! range  start in the page  count  attempts  unanswered attempts  first delivered at  phase
+//! phase  0 (available)  |  1 (waiting)  due  delay  |  2 (dead-lettering)  reason  at  error
 //! text   length  UTF-8
 //! ```
 //!
@@ -86,7 +86,8 @@ impl StateId {
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let (queue, generation) = (reader.number("queue")?, reader.number("generation")?);
+        let queue = reader.number("queue")?;
+        let generation = reader.number("generation")?;
         let stream = StreamId::new(reader.number("stream")?);
         let partition = PartitionId::new(reader.number("partition")?).ok_or(Malformed { field: "partition" })?;
         Ok(Self { queue, generation, stream_partition: StreamPartition { stream, partition } })
@@ -113,10 +114,13 @@ impl Head {
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let (id, leader_epoch) = (StateId::read(reader)?, LeaderEpoch::new(reader.number("leader epoch")?));
-        let (term, write, confirmed) = (reader.number("term")?, reader.number("write")?, reader.number("confirmed")?);
-        let next_offset = Offset::new(reader.number("reach")?);
-        let next_offset_epoch = LeaderEpoch::new(reader.number("reach epoch")?);
+        let id = StateId::read(reader)?;
+        let leader_epoch = LeaderEpoch::new(reader.number("leader epoch")?);
+        let term = reader.number("term")?;
+        let write = reader.number("write")?;
+        let confirmed = reader.number("confirmed")?;
+        let next_offset = Offset::new(reader.number("next offset")?);
+        let next_offset_epoch = LeaderEpoch::new(reader.number("next offset epoch")?);
         let mut totals = Totals::default().to_numbers();
         for total in &mut totals {
             *total = reader.number("total")?;
@@ -137,10 +141,15 @@ impl Head {
 impl Page {
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let (mut bytes, first) = (Vec::new(), Self::span(self.number).start);
+        let mut bytes = Vec::new();
+        let first = Self::span(self.number).start;
         put(&mut bytes, [self.number]);
         for pending in &self.pending {
-            let tries = pending.tries.saturating_sub(matches!(pending.phase, Phase::InFlight { .. }).into());
+            // A message in flight is stored as it was before this delivery. So a change of leader uses up no attempt.
+            let tries = match pending.phase {
+                Phase::InFlight { .. } => pending.tries.saturating_sub(1),
+                _ => pending.tries,
+            };
             let start = pending.offsets.start.since(first);
             put(
                 &mut bytes,
@@ -179,8 +188,9 @@ impl Page {
             if !follows || offsets.is_empty() || offsets.end > span.end {
                 return Err(Malformed { field: "range" });
             }
-            let (tries, unanswered_tries) = (reader.number("tries")?, reader.number("silences")?);
-            let first_delivered_at = reader.number("opened at")?;
+            let tries = reader.number("tries")?;
+            let unanswered_tries = reader.number("unanswered attempts")?;
+            let first_delivered_at = reader.number("first delivered at")?;
             page.pending.push(PendingRange {
                 offsets,
                 tries,

@@ -22,8 +22,8 @@ pub enum QueueError {
     /// The request is wrong.
     #[error("{0}")]
     Invalid(String),
-    /// The request needs a queue without members.
-    #[error("the queue has members: stop them first")]
+    /// The request needs a queue without workers.
+    #[error("the queue has workers: stop them first")]
     HasWorkers,
     /// A move names an offset that a partition has not reached.
     #[error("{0}")]

@@ -1,19 +1,77 @@
-//! Queues: each message of a stream goes to one member, who settles it alone. Nothing here has a clock, a socket or
-//! randomness.
+//! Work queues. A queue delivers each message of its streams to one worker, retries it when it fails, and at last
+//! copies it to a dead letter stream. The messages stay in their log: a queue only stores which of them are done.
+//!
+//! This crate makes the decisions, and has no clock, socket or randomness. The modules `queues` and `queue_state` of
+//! `liftbridge-broker` read the logs, run the timers and make the calls. `docs/queues.md` is the manual.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | worker | A client that takes messages and *settles* each with a [`Verdict`], such as ack, retry or reject. |
+//! | attempt | One delivery of a message. The setting `tries` limits them, and fields named `tries` count them. |
+//! | [`Ticket`] | Names one delivery. A verdict counts only with the ticket of the newest delivery. |
+//! | lock | The time for which a delivered message belongs to its worker. |
+//! | backlog | The messages from [`Head::next_offset`] on. They were never delivered. |
+//! | pending | A message before that offset that is not done. Each message there that is not pending is done. |
+//! | suspect | A message whose workers keep falling silent. It may crash them, so it is delivered alone. |
+//! | leader | The server that leads the partition of a message. It runs the [`Dispatcher`]. |
+//! | store | The [`Store`] that has the queue's [`State`] for each partition. It may be on another server. |
+//! | replay | An operator's request to redeliver the messages of dead letters. |
+//!
+//! # The states of a message
 //!
 //! ```text
-//!  free --give--> given --ack--> done
-//!   ^              |  \--reject, or last try--> leaving --copy is committed--> done
-//!   '-- waiting <--'  retry, lock over, member gone
+//!  backlog ---deliver---> in flight ---ack---------------------------------------------> done
+//!                          ^  |   |                                                       ^
+//!      .------deliver------'  |   '--reject, or the last--> dead-lettering --its copy is--'
+//!      |                      |      attempt fails                           committed
+//!  available <--- waiting <---'
+//!           delay        retry, the lock expires, or the worker disconnects
 //! ```
+//!
+//! All states between backlog and done are pending. A release or a change of leader makes a message in flight available
+//! at once, and that attempt does not count. A queue without a dead letter stream drops a message that fails for good.
+//!
+//! # The way of one message
+//!
+//! The paths are those in `liftbridge-broker`.
+//!
+//! 1. **Load.** The leader's task for the queue (`queues/leader_task`) gets the partition's state with [`Store::load`].
+//! 2. **Deliver.** A listener has a `QueueWorker` (`queues/worker`) for its client. [`Dispatcher::offer`] chooses
+//!    offsets, `queue_state/read_buffers` reads them, and [`Dispatcher::deliver`] locks them. Nothing is written.
+//! 3. **Settle.** [`Dispatcher::settle`] applies the verdict, and [`Dispatcher::advance_time`] expires locks. Both run
+//!    under one mutex, so they cannot race. A failed message waits for its [`retry_delay`], and returns to step 2.
+//! 4. **Save.** The leader's task sends the changed pages to [`Store::save`], which appends them to the stream
+//!    `__queues`. The worker gets its confirmation only when they are committed: see [`Receipt`].
+//! 5. **Dead-letter.** After a reject or the last attempt, the message is saved as dead-lettering. Only then does
+//!    [`Dispatcher::dead_lettering`] list it, and `queues/dead_lettering` publishes the copy. When the copy is
+//!    committed, [`Dispatcher::finish_dead_lettering`] makes the message done.
+//!
+//! # Crashes and changes of leader
+//!
+//! The next leader goes on from the saved state. Its load makes the store refuse all further writes of the former
+//! leader, which can therefore confirm no more acks and begin no more dead letters.
+//!
+//! | the former leader stopped | the next leader |
+//! |---|---|
+//! | before the verdict was saved | redelivers the message. No ack was confirmed, and no copy was made. |
+//! | after an ack was saved | finds the message done. |
+//! | after dead-lettering was saved | publishes the copy, and does not redeliver the message. |
+//! | after the copy was committed | publishes it again with the same message id, so the stream drops it. |
+//!
+//! That id is made of saved values only, among them [`FinalFailure::at`]. The dead letter stream remembers ids for its
+//! duplicate window, so an outage that is longer than the window can cause a second letter.
+//!
+//! # Parts
 //!
 //! | part | job |
 //! |---|---|
-//! | [`Dispatcher`] | one queue in the partitions that one server leads: members, locks, tries, delays |
+//! | [`Dispatcher`] | one queue in the partitions that one server leads: workers, locks, attempts, delays |
 //! | [`Store`] | the machine of one partition of `__queues`: keeps the states, and fences former leaders |
 //! | [`State`] | what a queue has done in one partition, as it is stored and sent |
 //! | [`ReplayState`] | which dead letters wait for a replay |
-//! | [`ReadBuffer`] | batches that were read for a queue, and are given in parts |
+//! | [`ReadBuffer`] | batches that were read for a queue, and are delivered in parts |
 //! | [`DeadLetter`], [`RetryHeaders`], [`Report`] | the copies of failed messages, and the reports of subscribers |
 
 mod calls;
@@ -36,7 +94,7 @@ pub use calls::{
 pub use copies::{DeadLetter, Origin, RetryHeaders, copy_for_replay};
 pub use dispatcher::{
     AppliedSettlement, Assignment, DeadLetterRange, DeadLetterResult, DeliveredOffsets, Dispatcher, LeaveReason,
-    NotHeld, Offer, Receipt, WorkerId, retry_delay,
+    NotHeld, Offer, Receipt, Suspects, WorkerId, WriteOutcome, retry_delay,
 };
 pub use encoding::Malformed;
 pub use error::QueueError;
@@ -45,5 +103,5 @@ pub use read_buffer::{BatchSlice, ReadBuffer, TakeLimits};
 pub use replays::ReplayState;
 pub use report::{Report, failed_stream, retry_stream};
 pub use state::{FinalFailure, Head, PAGE_OFFSETS, Page, Progress, Reason, State, StateId, StreamPartition, Totals};
-pub use store::{MEMORY, Store, store_partition_of};
+pub use store::{IfMissing, MEMORY, Store, store_partition_of};
 pub use ticket::{ERROR_BYTES_MAX, SETTLED_OFFSETS_MAX, Settlement, Ticket, Verdict};

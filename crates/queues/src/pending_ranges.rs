@@ -1,4 +1,4 @@
-//! The open messages of one queue on one server, with the indexes that find them by phase.
+//! The pending messages of one queue on one server, with the indexes that find them by phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,16 +12,25 @@ use crate::state::{PendingRange, Phase, StreamPartition};
 /// Names a range by its partition and its end. So the first range after an offset is the one that has it.
 pub(crate) type Key = (StreamPartition, Offset);
 
+/// The two kinds of available ranges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RangeKind {
+    Ordinary,
+    /// See [`PendingRange::is_suspect`].
+    Suspect,
+}
+
 /// The ranges of a partition never overlap.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRanges {
     ranges: BTreeMap<Key, PendingRange>,
     /// The ends of locks and of delays.
     timers: BTreeSet<(Millis, Key)>,
-    /// The free ranges that are no suspects.
+    /// The available ranges that are no suspects.
     available: BTreeSet<Key>,
-    /// The free ranges that are.
+    /// The available ranges that are.
     suspects: BTreeSet<Key>,
+    /// The ranges that each worker holds.
     in_flight: BTreeMap<u64, BTreeSet<Key>>,
     dead_lettering: BTreeSet<Key>,
     counts: BTreeMap<StreamPartition, u64>,
@@ -35,13 +44,19 @@ impl PendingRanges {
     pub(crate) fn put(&mut self, stream_partition: StreamPartition, pending: PendingRange) {
         let key = (stream_partition, pending.offsets.end);
         match &pending.phase {
-            Phase::Available if pending.is_suspect() => drop(self.suspects.insert(key)),
-            Phase::Available => drop(self.available.insert(key)),
+            Phase::Available if pending.is_suspect() => {
+                self.suspects.insert(key);
+            }
+            Phase::Available => {
+                self.available.insert(key);
+            }
             Phase::InFlight { worker, until } => {
                 self.timers.insert((*until, key));
                 self.in_flight.entry(*worker).or_default().insert(key);
             }
-            Phase::Waiting { due, .. } => drop(self.timers.insert((*due, key))),
+            Phase::Waiting { due, .. } => {
+                self.timers.insert((*due, key));
+            }
             Phase::DeadLettering { final_failure, .. } => {
                 self.dead_lettering.insert(key);
                 self.error_bytes += final_failure.error.len() as u64;
@@ -55,22 +70,34 @@ impl PendingRanges {
     pub(crate) fn take(&mut self, key: Key) -> Option<PendingRange> {
         let pending = self.ranges.remove(&key)?;
         match &pending.phase {
-            Phase::Available => drop(self.suspects.remove(&key) || self.available.remove(&key)),
-            Phase::InFlight { worker, until } => {
-                self.timers.remove(&(*until, key));
-                if self.in_flight.get_mut(worker).is_some_and(|held| held.remove(&key) && held.is_empty()) {
-                    self.in_flight.remove(worker);
+            Phase::Available => {
+                if !self.suspects.remove(&key) {
+                    self.available.remove(&key);
                 }
             }
-            Phase::Waiting { due, .. } => drop(self.timers.remove(&(*due, key))),
+            Phase::InFlight { worker, until } => {
+                self.timers.remove(&(*until, key));
+                if let Some(held) = self.in_flight.get_mut(worker) {
+                    held.remove(&key);
+                    if held.is_empty() {
+                        self.in_flight.remove(worker);
+                    }
+                }
+            }
+            Phase::Waiting { due, .. } => {
+                self.timers.remove(&(*due, key));
+            }
             Phase::DeadLettering { final_failure, .. } => {
                 self.dead_lettering.remove(&key);
                 self.error_bytes -= final_failure.error.len() as u64;
             }
         }
+
         match self.counts.get_mut(&key.0) {
             Some(count) if *count > pending.count() => *count -= pending.count(),
-            _ => drop(self.counts.remove(&key.0)),
+            _ => {
+                self.counts.remove(&key.0);
+            }
         }
         self.count -= pending.count();
         Some(pending)
@@ -90,7 +117,9 @@ impl PendingRanges {
         for end in ends {
             let Some(pending) = self.take((stream_partition, end)) else { continue };
             for rest in [Offset::ZERO..offsets.start, offsets.end..Offset::MAX] {
-                pending.within(&rest).into_iter().for_each(|rest| self.put(stream_partition, rest));
+                if let Some(rest) = pending.within(&rest) {
+                    self.put(stream_partition, rest);
+                }
             }
             cut.extend(pending.within(offsets));
         }
@@ -115,13 +144,16 @@ impl PendingRanges {
         self.overlapping(stream_partition, &(Offset::ZERO..Offset::MAX))
     }
 
-    /// The first free range in a wanted partition, among the suspects or among the others.
+    /// The first available range in a wanted partition, among the suspects or among the others.
     pub(crate) fn first_available(
         &self,
-        is_suspect: bool,
+        kind: RangeKind,
         is_wanted: impl Fn(StreamPartition) -> bool,
     ) -> Option<(StreamPartition, &PendingRange)> {
-        let keys = if is_suspect { &self.suspects } else { &self.available };
+        let keys = match kind {
+            RangeKind::Ordinary => &self.available,
+            RangeKind::Suspect => &self.suspects,
+        };
         let next_partition =
             |(stream_partition, _): &&Key| keys.range((Excluded((*stream_partition, Offset::MAX)), Unbounded)).next();
         let key = std::iter::successors(keys.first(), next_partition)
@@ -145,7 +177,7 @@ impl PendingRanges {
         keys.filter_map(|key| Some((*key, self.ranges.get(key)?)))
     }
 
-    /// Whether a member holds a message, or one waits for its copy.
+    /// Whether a worker holds a message, or one waits for its copy.
     pub(crate) fn has_work_under_way(&self) -> bool {
         !self.in_flight.is_empty() || !self.dead_lettering.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Batches that were read for a queue. Members take a few messages at a time, and a batch can have thousands. So a
-//! large batch is halved until its first part is small. Cutting each handout from the whole would take quadratic time.
+//! Batches that were read for a queue. Workers take a few messages at a time, and a batch can have thousands. So a
+//! large batch is halved until its first part is small. Cutting each delivery from the whole would take quadratic time.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::state::push_offset;
 /// A batch with no more records is not halved for the sake of their number.
 const SMALL_RECORDS_MAX: u64 = 64;
 
-/// How much a member takes.
+/// How much a worker takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TakeLimits {
     /// The most messages.
@@ -58,7 +58,8 @@ impl ReadBuffer {
     /// When a record is malformed although the checksums match.
     pub fn batch_slice(&mut self, offset: Offset, want: TakeLimits) -> Result<Option<BatchSlice>, BatchError> {
         while let Some(batch) = self.batches.pop_front() {
-            let (start, end) = (batch.header().base_offset, batch.header().end_offset());
+            let start = batch.header().base_offset;
+            let end = batch.header().end_offset();
             let count = u64::from(batch.header().record_count);
             if end <= offset {
                 self.start = end;
@@ -68,7 +69,9 @@ impl ReadBuffer {
             if count > 1 && (has_too_many || batch.unpacked_bytes().max(batch.bytes().len()) / 2 > want.bytes) {
                 let middle = start.plus(end.since(start) / 2);
                 let halves = [batch.part(&(middle..end))?, batch.part(&(start..middle))?];
-                halves.into_iter().flatten().for_each(|half| self.batches.push_front(half));
+                for half in halves.into_iter().flatten() {
+                    self.batches.push_front(half);
+                }
                 continue;
             }
             self.batches.push_front(batch.clone());
@@ -87,17 +90,28 @@ impl ReadBuffer {
         let Some(BatchSlice { batch, .. }) = batch_slice.filter(|batch_slice| !batch_slice.present.is_empty()) else {
             return Ok(None);
         };
-        batch.records().find(|record| !record.as_ref().is_ok_and(|record| record.offset != offset)).transpose()
+        for record in batch.records() {
+            let record = record?;
+            if record.offset == offset {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
     }
 }
 
 fn present_in(batch: &Batch) -> Result<Vec<Range<Offset>>, BatchError> {
-    let (span, mut present) = (batch.header().base_offset..batch.header().end_offset(), Vec::new());
-    match u64::from(batch.header().record_count) {
-        _ if batch.role().is_marker() => {}
-        0 => {}
-        count if count == span.end.since(span.start) => present.push(span),
-        _ => batch.visit_keys(|offset, _| push_offset(&mut present, offset))?,
+    let span = batch.header().base_offset..batch.header().end_offset();
+    let mut present = Vec::new();
+    let count = u64::from(batch.header().record_count);
+    // The marker that ends a transaction has an offset, but is no message.
+    if batch.role().is_marker() || count == 0 {
+        return Ok(present);
+    }
+    if count == span.end.since(span.start) {
+        present.push(span);
+    } else {
+        batch.visit_keys(|offset, _| push_offset(&mut present, offset))?;
     }
     Ok(present)
 }

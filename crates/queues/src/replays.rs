@@ -1,6 +1,6 @@
 //! Which dead letters of one partition wait for a replay. It is a state like that of a queue: the letters from
-//! `next_offset` on were never looked at, and the open ones were passed by a filter. So no letter is replayed twice,
-//! whatever the filters of the replays are.
+//! `next_offset` on were never looked at, and the pending ones were skipped by a filter. So no letter is replayed
+//! twice, whatever the filters of the replays are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,7 +9,7 @@ use liftbridge_types::Offset;
 
 use crate::state::{Head, Page, State};
 
-/// See the module.
+/// The dead letters of one partition that are not replayed yet.
 #[derive(Debug)]
 pub struct ReplayState {
     head: Head,

@@ -26,7 +26,7 @@ pub struct Report {
     /// Why it has failed.
     #[serde(default)]
     pub error: String,
-    /// Whether no further try can succeed.
+    /// Whether no further attempt can succeed.
     #[serde(default, rename = "final")]
     pub is_final: bool,
 }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_needs_only_the_place_of_its_message() {
+    fn a_report_needs_only_the_position_of_its_message() {
         let report = Report::parse(br#"{"stream":"orders","partition":0,"offset":7,"host":"a"}"#).unwrap();
         assert_eq!((report.offset, report.error.as_str(), report.is_final), (7, "", false));
         let long = format!(r#"{{"stream":"a","partition":0,"offset":7,"final":true,"error":"{}"}}"#, "é".repeat(999));

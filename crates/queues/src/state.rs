@@ -1,5 +1,5 @@
-//! What a queue has done in one partition: how far it has given messages, and which of those are open. All others
-//! before that offset are done.
+//! What a queue has done in one partition: how far it has delivered messages, and which of those are pending. All
+//! others before that offset are done.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 
-/// A page has the open messages among this many offsets. Persisted, never change it.
+/// A page has the pending messages among this many offsets. Persisted, never change it.
 pub const PAGE_OFFSETS: u64 = 1024;
 
 /// A partition of a stream.
@@ -35,7 +35,7 @@ impl StateId {
     pub const REPLAYS: u64 = 0;
 }
 
-/// A state without its open messages.
+/// A state without its pending messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// Which state it is.
@@ -49,7 +49,7 @@ pub struct Head {
     /// The newest write that the leader knows to be committed. A store that has lost it refuses the later ones,
     /// because they lack its pages.
     pub confirmed: u64,
-    /// The first offset that was never given.
+    /// The first offset that was never delivered.
     pub next_offset: Offset,
     /// The leadership whose log had all offsets before `next_offset`. 0 = not known.
     pub next_offset_epoch: LeaderEpoch,
@@ -60,8 +60,16 @@ pub struct Head {
 impl Head {
     /// A state that has done nothing, and begins at `start`.
     pub fn new(id: StateId, leader_epoch: LeaderEpoch, start: Offset) -> Self {
-        let (next_offset_epoch, totals) = Default::default();
-        Self { id, leader_epoch, term: 0, write: 0, confirmed: 0, next_offset: start, next_offset_epoch, totals }
+        Self {
+            id,
+            leader_epoch,
+            term: 0,
+            write: 0,
+            confirmed: 0,
+            next_offset: start,
+            next_offset_epoch: LeaderEpoch::default(),
+            totals: Totals::default(),
+        }
     }
 
     /// The state says nothing about messages of a later epoch than this, even if their offsets are before
@@ -78,11 +86,11 @@ impl Head {
 /// Counts of messages since the queue got the stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Given to members, with each try.
+    /// Delivered to workers, with each attempt.
     pub delivered: u64,
     /// Acknowledged.
     pub acked: u64,
-    /// Failed, with another try to come.
+    /// Failed, with another attempt to come.
     pub retried: u64,
     /// Copied to the dead letter stream, in the order of [`Reason::ALL`].
     pub dead: [u64; 3],
@@ -107,7 +115,8 @@ impl Totals {
     /// The sum of both.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
-        let (own, other) = (self.to_numbers(), other.to_numbers());
+        let own = self.to_numbers();
+        let other = other.to_numbers();
         Self::from_numbers(std::array::from_fn(|index| own[index].saturating_add(other[index])))
     }
 }
@@ -115,9 +124,9 @@ impl Totals {
 /// Why a message has become a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// Its last try has failed.
+    /// Its last attempt has failed.
     Tries,
-    /// A member has said that no try can succeed.
+    /// A worker has said that no attempt can succeed.
     Rejected,
     /// It is a report that names no message of the queue.
     Report,
@@ -149,47 +158,43 @@ pub struct FinalFailure {
     pub reason: Reason,
     /// The last error.
     pub error: String,
-    /// When. It tells a second death, after a replay, from a repetition of the first.
+    /// When it failed. This is saved, and is part of the dead letter's message id. So a copy that is repeated after a
+    /// crash is a duplicate, while a new failure after a replay gets a letter of its own.
     pub at: Millis,
 }
 
-/// Neighbouring open messages that have the same history.
+/// Neighbouring pending messages that have the same history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PendingRange {
     pub(crate) offsets: Range<Offset>,
-    /// How often they were given.
+    /// How often they were delivered.
     pub(crate) tries: u16,
-    /// How many tries in a row have ended without an answer.
+    /// How many attempts in a row have ended without an answer.
     pub(crate) unanswered_tries: u8,
-    /// When they were given first.
+    /// When they were delivered first.
     pub(crate) first_delivered_at: Millis,
     /// The number in the ticket that can settle them. 0 = none can. It is not stored.
     pub(crate) serial: u64,
     pub(crate) phase: Phase,
 }
 
+/// The state of a pending message. The head of the crate has the transitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
+    /// The next worker that asks can get it.
     Available,
-    /// It is stored as `Available`, without its try: a change of leader is not the fault of the message.
-    InFlight {
-        worker: u64,
-        until: Millis,
-    },
-    /// The delay bounds the wait at a leader whose clock is behind.
-    Waiting {
-        due: Millis,
-        delay: Millis,
-    },
-    /// Its copy is made once the write with this number is committed. The number is not stored.
-    DeadLettering {
-        final_failure: Arc<FinalFailure>,
-        write: u64,
-    },
+    /// It is locked for a worker. It is stored as `Available` and without this attempt, because a change of leader is
+    /// not the fault of the message.
+    InFlight { worker: u64, until: Millis },
+    /// An attempt has failed, and the next one is `due` later. The delay bounds the wait at a leader whose clock is
+    /// behind.
+    Waiting { due: Millis, delay: Millis },
+    /// It has failed for good. Its copy is made once the write with this number is committed. The number is not stored.
+    DeadLettering { final_failure: Arc<FinalFailure>, write: u64 },
 }
 
 impl PendingRange {
-    /// After so many silent tries, a message may be the one that kills its readers.
+    /// After so many unanswered attempts in a row, a message is suspected of crashing its workers.
     pub(crate) const SUSPECT_UNANSWERED_TRIES: u8 = 2;
 
     pub(crate) fn available(offsets: Range<Offset>, now: Millis) -> Self {
@@ -211,8 +216,8 @@ impl PendingRange {
     }
 }
 
-/// The open messages among [`PAGE_OFFSETS`] offsets. A write has only the pages that have changed. No message moves to
-/// another page, so each page can be stored alone.
+/// The pending messages among [`PAGE_OFFSETS`] offsets. A write has only the pages that have changed. No message moves
+/// to another page, so each page can be stored alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     /// Its first offset, divided by [`PAGE_OFFSETS`].
@@ -222,7 +227,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// A page in which these ascending offsets are open, without tries.
+    /// A page in which these ascending offsets are pending, without attempts.
     pub fn with_pending(number: u64, offsets: impl IntoIterator<Item = Offset>) -> Self {
         let mut ranges = Vec::new();
         offsets.into_iter().for_each(|offset| push_offset(&mut ranges, offset));
@@ -240,7 +245,7 @@ impl Page {
         start..start.plus(PAGE_OFFSETS)
     }
 
-    /// The open offsets, ascending.
+    /// The pending offsets, ascending.
     pub fn offsets(&self) -> impl Iterator<Item = Offset> {
         self.pending.iter().flat_map(|pending| pending.offsets.start.get()..pending.offsets.end.get()).map(Offset::new)
     }
@@ -284,20 +289,20 @@ pub struct Progress {
     pub head: Head,
     /// The first offset that is not done.
     pub oldest: Offset,
-    /// The messages that members hold.
+    /// The messages that workers hold.
     pub in_flight: u64,
-    /// The messages that wait for their delay, or for a member.
+    /// The messages that wait for their delay, or for a worker.
     pub waiting: u64,
     /// The messages that wait for their copy.
     pub dead_lettering: u64,
-    /// Since when a message is open: the earliest such time.
+    /// Since when a message is pending: the earliest such time.
     pub pending_since: Option<Millis>,
-    /// Why messages are not given or not copied.
+    /// Why messages are not delivered or not copied.
     pub trouble: Option<String>,
 }
 
 impl Progress {
-    /// That of a state without open messages.
+    /// That of a state without pending messages.
     pub fn of(head: Head) -> Self {
         Self {
             head,
@@ -310,17 +315,17 @@ impl Progress {
         }
     }
 
-    /// The messages that were given and are not done.
+    /// The messages that were delivered and are not done.
     pub fn pending_count(&self) -> u64 {
         self.in_flight + self.waiting + self.dead_lettering
     }
 
     pub(crate) fn add(&mut self, pending: &PendingRange) {
-        *match pending.phase {
-            Phase::InFlight { .. } => &mut self.in_flight,
-            Phase::Available | Phase::Waiting { .. } => &mut self.waiting,
-            Phase::DeadLettering { .. } => &mut self.dead_lettering,
-        } += pending.count();
+        match pending.phase {
+            Phase::InFlight { .. } => self.in_flight += pending.count(),
+            Phase::Available | Phase::Waiting { .. } => self.waiting += pending.count(),
+            Phase::DeadLettering { .. } => self.dead_lettering += pending.count(),
+        }
         self.oldest = self.oldest.min(pending.offsets.start);
         self.pending_since =
             Some(self.pending_since.map_or(pending.first_delivered_at, |since| since.min(pending.first_delivered_at)));

@@ -1,7 +1,7 @@
 //! The states in one partition of `__queues`. The leaders of the queues' partitions load and write them.
 //!
 //! The coordinator stores no record without those before it, and a head follows its pages. So `next_offset` never
-//! passes an open message that no page lists, wherever a write ends.
+//! passes a pending message that no page lists, wherever a write ends.
 
 mod record;
 #[cfg(test)]
@@ -24,7 +24,7 @@ pub const MEMORY: SharedTable = SharedTable {
     label: "queue_states",
     name: "the memory for queues",
     unit: "bytes",
-    remedy: "let members settle their messages, delete queues that are not used, or raise `limits.queues.bytes`",
+    remedy: "let workers settle their messages, delete queues that are not used, or raise `limits.queues.bytes`",
 };
 
 /// The memory of a state without pages, and that of a page besides its bytes.
@@ -34,6 +34,24 @@ const PAGE_BYTES: u64 = 96;
 /// The partition of `__queues` that has all states of a queue. So its partitions share their writes.
 pub fn store_partition_of(queue: u64) -> PartitionId {
     PartitionId::new(crc32fast::hash(&queue.to_be_bytes()) % QUEUES.partitions).unwrap_or_default()
+}
+
+/// What [`Store::load`] does about a state that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfMissing {
+    /// The claim becomes the state.
+    Create,
+    /// Nothing is loaded, because there is no memory for another state.
+    Skip,
+}
+
+/// Where a page comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PageSource {
+    /// It was read from this slot of the log, and needs no write.
+    Log(Slot),
+    /// It is a change that has to be written.
+    Change,
 }
 
 /// The machine of one partition of `__queues`.
@@ -55,6 +73,7 @@ struct StoredState {
     head: Head,
     owner: Option<Owner>,
     pages: BTreeMap<u64, StoredPage>,
+    /// See [`StoredHead::digest`].
     digest: u32,
 }
 
@@ -92,10 +111,18 @@ impl Machine for Store {
     fn replay(&mut self, Record { offset, key, value, .. }: &Record) -> Result<(), String> {
         let slot = record::slot(key.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
         self.replayed.remove(&slot);
-        let entry = record::decode(value).inspect_err(|_| self.has_damage = true).map_err(|error| error.to_string())?;
+        let entry = match record::decode(value) {
+            Ok(entry) => entry,
+            Err(error) => {
+                self.has_damage = true;
+                return Err(error.to_string());
+            }
+        };
         self.slots.end = self.slots.end.max(slot.saturating_add(1));
         self.slots.free.insert(slot);
-        self.replayed.extend(entry.map(|entry| (slot, (*offset, entry))));
+        if let Some(entry) = entry {
+            self.replayed.insert(slot, (*offset, entry));
+        }
         Ok(())
     }
 
@@ -118,20 +145,26 @@ impl Machine for Store {
                 Entry::Page(id, page)
                     if self.states.get(&id).is_some_and(|it| !it.pages.contains_key(&page.number)) =>
                 {
-                    self.set_page(id, &page, Some(slot));
+                    self.set_page(id, &page, PageSource::Log(slot));
                     true
                 }
                 _ => false,
             };
-            match is_kept {
-                true => drop(self.slots.free.remove(&slot)),
-                false => self.effects.records.push(record::of_free(slot)),
+            if is_kept {
+                self.slots.free.remove(&slot);
+            } else {
+                self.effects.records.push(record::of_free(slot));
             }
         }
-        // A lost page would make its open messages look done. The queue gives messages again instead.
+
+        // A lost page would make its pending messages look done. So the state goes back to its first page, and the
+        // queue redelivers from there. The new term makes the leader load it again.
         for StoredHead { head, floor, digest, .. } in stored_heads {
-            if let Some(kept) = self.states.get_mut(&head.id).filter(|kept| self.has_damage && kept.digest != digest) {
-                kept.head = Head { next_offset: floor.min(head.next_offset), term: head.term + 1, ..head };
+            if self.has_damage
+                && let Some(state) = self.states.get_mut(&head.id)
+                && state.digest != digest
+            {
+                state.head = Head { next_offset: floor.min(head.next_offset), term: head.term + 1, ..head };
                 self.write_head(head.id);
             }
         }
@@ -147,38 +180,58 @@ impl Machine for Store {
 }
 
 impl Store {
-    /// A store without states. Its shell keeps the server within `bytes_max`.
+    /// A store without states. The broker keeps the server within `bytes_max`.
     pub fn new(bytes_max: u64) -> Self {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// See [`StoreAction::Load`](crate::StoreAction::Load).
-    pub fn load(&mut self, claim: Head, owner: Option<&Owner>, has_room: bool) -> Option<State> {
-        if has_room && !self.states.contains_key(&claim.id) {
+    /// Hands a state to the leader that claims it, and fences all that have loaded it before. Returns `None` if a later
+    /// leader has loaded it, or if it is missing and is not created.
+    pub fn load(&mut self, claim: Head, owner: Option<&Owner>, if_missing: IfMissing) -> Option<State> {
+        if if_missing == IfMissing::Create && !self.states.contains_key(&claim.id) {
             let slot = self.slots.take();
             self.add(slot, claim, owner.cloned());
         }
-        let kept = self.states.get_mut(&claim.id).filter(|kept| kept.head.leader_epoch <= claim.leader_epoch)?;
-        let (leader_epoch, term) = (claim.leader_epoch, kept.head.term + 1);
-        kept.head = Head { leader_epoch, term, write: 0, confirmed: 0, ..kept.head };
+        let state = self.states.get_mut(&claim.id)?;
+        // A deposed leader must not take the state back from its successor.
+        if claim.leader_epoch < state.head.leader_epoch {
+            return None;
+        }
+        let leader_epoch = claim.leader_epoch;
+        let term = state.head.term + 1;
+        state.head = Head { leader_epoch, term, write: 0, confirmed: 0, ..state.head };
         self.write_head(claim.id);
         self.read(claim.id)
     }
 
-    /// See [`StoreAction::Save`](crate::StoreAction::Save). Returns whether the change is taken.
+    /// Stores the changed pages and the head of a state. Returns `false` if it refuses them.
     pub fn save(&mut self, State { head, pages }: &State) -> bool {
-        let follows = |it: &Head| {
-            (it.leader_epoch, it.term) == (head.leader_epoch, head.term)
-                && (head.confirmed..head.write).contains(&it.write)
-        };
-        let Some(kept) = self.states.get_mut(&head.id).filter(|kept| follows(&kept.head)) else { return false };
-        // A seek to an earlier offset deletes pages whose messages are to come again.
-        let goes_back = head.next_offset < std::mem::replace(&mut kept.head, *head).next_offset;
+        let Some(state) = self.states.get_mut(&head.id) else { return false };
+        // Only the last load may write. A former leader would overwrite acks that its successor has confirmed.
+        if state.head.leader_epoch != head.leader_epoch || state.head.term != head.term {
+            return false;
+        }
+
+        // A write that arrives late would undo a newer one.
+        if head.write <= state.head.write {
+            return false;
+        }
+        // The store has lost a write that it had confirmed. This one lacks those pages, so their pending messages would
+        // count as done.
+        if state.head.write < head.confirmed {
+            return false;
+        }
+
+        // A seek to an earlier offset deletes the pages of messages that are to be redelivered. Its head goes first,
+        // because after a crash in between, those messages would count as done under the old head.
+        let goes_back = head.next_offset < state.head.next_offset;
+        state.head = *head;
         if goes_back {
             self.write_head(head.id);
         }
+
         for page in pages {
-            self.set_page(head.id, page, None);
+            self.set_page(head.id, page, PageSource::Change);
         }
         self.write_head(head.id);
         true
@@ -186,16 +239,18 @@ impl Store {
 
     /// One state with all its pages.
     pub fn read(&self, id: StateId) -> Option<State> {
-        self.states.get(&id).map(|kept| State { head: kept.head, pages: kept.pages().collect() })
+        self.states.get(&id).map(|state| State { head: state.head, pages: state.pages().collect() })
     }
 
     /// The progress of each state of a queue.
     pub fn progress(&self, queue: u64) -> Vec<Progress> {
         let stream_partition = StreamPartition { stream: StreamId::new(0), partition: PartitionId::default() };
         let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, stream_partition }..);
-        let progress = |(_, kept): (_, &StoredState)| {
-            let mut progress = Progress::of(kept.head);
-            kept.pages().for_each(|page| page.pending.iter().for_each(|pending| progress.add(pending)));
+        let progress = |(_, state): (_, &StoredState)| {
+            let mut progress = Progress::of(state.head);
+            for pending in state.pages().flat_map(|page| page.pending) {
+                progress.add(&pending);
+            }
             progress
         };
         later.take_while(|(id, _)| id.queue == queue).map(progress).collect()
@@ -210,14 +265,14 @@ impl Store {
     pub fn with_dead_lettering(&self) -> impl Iterator<Item = StateId> {
         self.states
             .iter()
-            .filter(|(_, kept)| kept.pages.values().any(|page| page.has_dead_lettering))
+            .filter(|(_, state)| state.pages.values().any(|page| page.has_dead_lettering))
             .map(|(id, _)| *id)
     }
 
     /// Deletes a state whose queue or stream is gone.
     pub fn remove(&mut self, id: StateId) {
-        for number in Vec::from_iter(self.states.get(&id).iter().flat_map(|kept| kept.pages.keys().copied())) {
-            self.set_page(id, &Page { number, pending: Vec::new() }, None);
+        for number in Vec::from_iter(self.states.get(&id).iter().flat_map(|state| state.pages.keys().copied())) {
+            self.set_page(id, &Page { number, pending: Vec::new() }, PageSource::Change);
         }
         let Some(StoredState { slot, owner, .. }) = self.states.remove(&id) else { return };
         self.holdings.remove(owner.as_ref(), STATE_BYTES);
@@ -235,29 +290,36 @@ impl Store {
         self.states.insert(head.id, StoredState { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
     }
 
-    /// Replaces a page, and writes it unless it is `stored_in` a slot already.
-    fn set_page(&mut self, id: StateId, page: &Page, stored_in: Option<Slot>) {
-        let Some(kept) = self.states.get_mut(&id) else { return };
-        let before = kept.pages.remove(&page.number);
+    /// Replaces a page. One without pending messages is deleted.
+    fn set_page(&mut self, id: StateId, page: &Page, source: PageSource) {
+        let Some(state) = self.states.get_mut(&id) else { return };
+        let before = state.pages.remove(&page.number);
         if let Some(before) = &before {
-            kept.digest = kept.digest.wrapping_sub(crc32fast::hash(&before.bytes));
-            self.holdings.remove(kept.owner.as_ref(), PAGE_BYTES + before.bytes.len() as u64);
+            state.digest = state.digest.wrapping_sub(crc32fast::hash(&before.bytes));
+            self.holdings.remove(state.owner.as_ref(), PAGE_BYTES + before.bytes.len() as u64);
         }
         if page.pending.is_empty() {
-            self.slots.free.extend(before.as_ref().map(|before| before.slot));
-            self.effects.records.extend(before.map(|before| record::of_free(before.slot)));
+            if let Some(before) = before {
+                self.slots.free.insert(before.slot);
+                self.effects.records.push(record::of_free(before.slot));
+            }
             return;
         }
-        let slot = stored_in.or(before.as_ref().map(|before| before.slot)).unwrap_or_else(|| self.slots.take());
+
+        let slot = match (source, &before) {
+            (PageSource::Log(slot), _) => slot,
+            (PageSource::Change, Some(before)) => before.slot,
+            (PageSource::Change, None) => self.slots.take(),
+        };
         let bytes = page.encode().into_boxed_slice();
-        kept.digest = kept.digest.wrapping_add(crc32fast::hash(&bytes));
-        self.holdings.add(kept.owner.as_ref(), PAGE_BYTES + bytes.len() as u64);
-        if stored_in.is_none() && before.is_none_or(|before| before.bytes != bytes) {
+        state.digest = state.digest.wrapping_add(crc32fast::hash(&bytes));
+        self.holdings.add(state.owner.as_ref(), PAGE_BYTES + bytes.len() as u64);
+        if source == PageSource::Change && before.is_none_or(|before| before.bytes != bytes) {
             self.effects.records.push(record::of_page(slot, id, &bytes));
         }
         let has_dead_lettering =
             page.pending.iter().any(|pending| matches!(pending.phase, Phase::DeadLettering { .. }));
-        kept.pages.insert(page.number, StoredPage { slot, bytes, has_dead_lettering });
+        state.pages.insert(page.number, StoredPage { slot, bytes, has_dead_lettering });
     }
 
     fn write_head(&mut self, id: StateId) {

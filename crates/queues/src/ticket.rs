@@ -1,4 +1,4 @@
-//! What a member gets with a message, and what it answers.
+//! What a worker gets with a message, and what it answers.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,7 +16,7 @@ pub const ERROR_BYTES_MAX: usize = 1024;
 /// The most offsets that one request settles.
 pub const SETTLED_OFFSETS_MAX: u64 = 2 * QueueSettings::OPEN_MAX as u64;
 
-/// Names one try of one message. It is valid on every server, and is no proof of a right.
+/// Names one attempt of one message. It is valid on every server, and is no proof of a right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket {
     /// The id of the queue.
@@ -25,7 +25,7 @@ pub struct Ticket {
     pub stream_partition: StreamPartition,
     /// The message.
     pub offset: Offset,
-    /// Tells this try from all others, also from those under other leaders.
+    /// Tells this attempt from all others, also from those under other leaders.
     pub serial: u64,
 }
 
@@ -53,28 +53,28 @@ impl FromStr for Ticket {
     }
 }
 
-/// What a member says about a message.
+/// What a worker says about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It is done.
     Ack,
-    /// This try has failed.
+    /// This attempt has failed.
     Retry {
         /// Why.
         error: String,
         /// `None` = the delay of the queue.
         delay: Option<Duration>,
     },
-    /// No try can succeed.
+    /// No attempt can succeed.
     Reject {
         /// Why.
         error: String,
         /// The reason in the dead letter.
         reason: Reason,
     },
-    /// The member still works on it. Its lock begins anew.
+    /// The worker still works on it. Its lock begins anew.
     Extend,
-    /// The member has not begun it. The try does not count.
+    /// The worker has not begun it. The attempt does not count.
     Release,
 }
 
@@ -110,7 +110,7 @@ impl Verdict {
     }
 }
 
-/// One verdict for neighbouring messages that were given together.
+/// One verdict for neighbouring messages that were delivered together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settlement {
     /// The partition.

@@ -25,10 +25,10 @@ const MISSED: &str = "liftbridge_queue_missed_total";
 const QUEUE_STREAMS_MAX: usize = 5000;
 
 /// Shows queues to the recorder of one scrape.
-pub(super) fn show_queues(loads: &[QueueMetrics]) {
+pub(super) fn show_queues(measured: &[QueueMetrics]) {
     describe();
     for QueueMetrics { queue, stream, backlog, pending, dead_lettering, pending_for, totals, is_blocked } in
-        loads.iter().take(QUEUE_STREAMS_MAX)
+        measured.iter().take(QUEUE_STREAMS_MAX)
     {
         let labels = vec![Label::new("queue", queue.to_string()), Label::new("stream", stream.to_string())];
         let blocked = is_blocked.map(u64::from);
@@ -38,7 +38,9 @@ pub(super) fn show_queues(loads: &[QueueMetrics]) {
             (DEAD_LETTERING, Some(*dead_lettering)),
             (BLOCKED, blocked),
         ] {
-            count.inspect(|count| metrics::gauge!(name, labels.clone()).set(as_gauge(*count)));
+            if let Some(count) = count {
+                metrics::gauge!(name, labels.clone()).set(as_gauge(count));
+            }
         }
         metrics::gauge!(OLDEST_PENDING, labels.clone()).set(pending_for.as_secs_f64());
         let counts = [totals.delivered, totals.acked, totals.retried, totals.dropped, totals.missed];
@@ -60,18 +62,18 @@ pub(super) fn show_stuck_copies(queues: &ActiveQueues) {
 
 fn describe() {
     metrics::describe_gauge!(COPIES_STUCK, "1 if retries or dead letters of the queue have failed here for a minute.");
-    metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never given, by queue and stream.");
-    metrics::describe_gauge!(PENDING, Unit::Count, "Messages that a queue has given and that are not done.");
+    metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never delivered, by queue and stream.");
+    metrics::describe_gauge!(PENDING, Unit::Count, "Messages that a queue has delivered and that are not done.");
     metrics::describe_gauge!(
         DEAD_LETTERING,
         Unit::Count,
-        "Open messages that wait for their copy in the dead letter stream."
+        "Pending messages that wait for their copy in the dead letter stream."
     );
     metrics::describe_gauge!(BLOCKED, "1 if the owner of the queue lacks a right for its retries or dead letters.");
-    metrics::describe_gauge!(OLDEST_PENDING, Unit::Seconds, "For how long the oldest open message has been open.");
-    metrics::describe_counter!(DELIVERED, Unit::Count, "Messages given to members, with each try.");
-    metrics::describe_counter!(ACKED, Unit::Count, "Messages that members have acknowledged.");
-    metrics::describe_counter!(RETRIED, Unit::Count, "Tries that have failed, and were not the last.");
+    metrics::describe_gauge!(OLDEST_PENDING, Unit::Seconds, "For how long the oldest message has been pending.");
+    metrics::describe_counter!(DELIVERED, Unit::Count, "Messages delivered to workers, with each attempt.");
+    metrics::describe_counter!(ACKED, Unit::Count, "Messages that workers have acknowledged.");
+    metrics::describe_counter!(RETRIED, Unit::Count, "Attempts that have failed, and were not the last.");
     metrics::describe_counter!(DEAD, Unit::Count, "Dead letters, by reason: tries, rejected or report.");
     metrics::describe_counter!(DROPPED, Unit::Count, "Messages that have failed in a queue without dead letters.");
     metrics::describe_counter!(MISSED, Unit::Count, "Messages that left their stream before the queue had done them.");

@@ -1,4 +1,4 @@
-//! One queue on this server: its dispatcher behind a lock, and the signals for its tasks and its members.
+//! One queue on this server: its dispatcher behind a lock, and the signals for its tasks and its workers.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -36,9 +36,9 @@ pub(crate) struct ActiveQueue {
     pub(crate) write_wanted: Notify,
     /// For the task that loads and unloads partitions.
     pub(crate) reconcile_wanted: Notify,
-    /// For all that wait: a write or a survey of the partitions has ended.
+    /// For all that wait: a write or a reconciliation of the partitions has ended.
     pub(crate) stored: Notify,
-    /// For all members that wait for a shelf.
+    /// For all workers that wait for a buffer.
     pub(crate) read_ended: Notify,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct QueueInner {
     pub(super) readers: BTreeMap<StreamPartition, WatchedReader>,
     pub(super) buffers: Vec<BufferSlot>,
     pub(crate) wakers: BTreeMap<WorkerId, Arc<Notify>>,
-    /// The version of the queue whose partitions were looked for last. 0 before the first survey has ended.
+    /// The version of the queue whose partitions were looked for last. 0 before the first reconciliation has ended.
     pub(crate) reconciled_version: u64,
     pub(crate) is_store_full: bool,
     pub(crate) troubles: BTreeMap<QueueTask, Trouble>,
@@ -61,7 +61,7 @@ pub(crate) struct QueueInner {
     counted_bytes: u64,
 }
 
-/// A source, and the task that follows its end.
+/// The reader of a partition, and the task that tells the dispatcher about its new messages.
 #[derive(Debug)]
 pub(super) struct WatchedReader {
     pub(super) reader: Arc<PartitionReader>,
@@ -91,8 +91,10 @@ pub(crate) struct Trouble {
 
 impl ActiveQueue {
     pub(crate) fn new(queue: Arc<Queue>, memory: Arc<QueueMemory>, now: Timestamp) -> Self {
-        let (id, began_at, began) = (queue.id, kafka_time(now), Instant::now());
-        let led = QueueInner {
+        let id = queue.id;
+        let began_at = kafka_time(now);
+        let began = Instant::now();
+        let inner = QueueInner {
             dispatcher: Dispatcher::new(queue.settings().clone(), began_at),
             queue,
             readers: BTreeMap::new(),
@@ -105,78 +107,89 @@ impl ActiveQueue {
             close_reason: None,
             counted_bytes: 0,
         };
-        let [timer_moved, write_wanted, reconcile_wanted, stored, read_ended] = Default::default();
-        let inner = Mutex::new(led);
-        Self { id, inner, memory, began_at, began, timer_moved, write_wanted, reconcile_wanted, stored, read_ended }
+        Self {
+            id,
+            inner: Mutex::new(inner),
+            memory,
+            began_at,
+            began,
+            timer_moved: Notify::new(),
+            write_wanted: Notify::new(),
+            reconcile_wanted: Notify::new(),
+            stored: Notify::new(),
+            read_ended: Notify::new(),
+        }
     }
 
     pub(crate) fn now(&self) -> Millis {
         self.began_at.saturating_add(self.began.elapsed().as_millis().try_into().unwrap_or(Millis::MAX))
     }
 
-    /// Makes a change, and wakes the tasks and the member for which it means work.
+    /// Makes a change, and wakes the tasks and the worker for which it means work.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut QueueInner) -> T) -> T {
-        let led = &mut *self.inner.lock();
-        let deadline = led.dispatcher.deadline().unwrap_or(Millis::MAX);
-        self.count_memory(led);
-        led.dispatcher.advance_time(self.now());
-        let result = change(led);
-        self.count_memory(led);
-        if let Some(waker) = led.dispatcher.next_to_wake().and_then(|member| led.wakers.get(&member)) {
+        let inner = &mut *self.inner.lock();
+        let deadline = inner.dispatcher.deadline().unwrap_or(Millis::MAX);
+        self.count_memory(inner);
+        inner.dispatcher.advance_time(self.now());
+        let result = change(inner);
+        self.count_memory(inner);
+        if let Some(waker) = inner.dispatcher.next_to_wake().and_then(|worker| inner.wakers.get(&worker)) {
             waker.notify_one();
         }
-        if led.dispatcher.wants_write() {
+        if inner.dispatcher.wants_write() {
             self.write_wanted.notify_one();
         }
-        if led.dispatcher.deadline().is_some_and(|due| due < deadline) {
+        if inner.dispatcher.deadline().is_some_and(|due| due < deadline) {
             self.timer_moved.notify_one();
         }
         result
     }
 
-    fn count_memory(&self, led: &mut QueueInner) {
-        let owner = led.queue.creator.as_ref();
-        let bytes = led.dispatcher.bytes();
-        self.memory.resize(owner, std::mem::replace(&mut led.counted_bytes, bytes), bytes);
-        led.dispatcher.set_free_bytes(if led.is_store_full { 0 } else { self.memory.room(owner) });
+    fn count_memory(&self, inner: &mut QueueInner) {
+        let owner = inner.queue.creator.as_ref();
+        let bytes = inner.dispatcher.bytes();
+        self.memory.resize(owner, std::mem::replace(&mut inner.counted_bytes, bytes), bytes);
+        inner.dispatcher.set_free_bytes(if inner.is_store_full { 0 } else { self.memory.room(owner) });
     }
 
-    /// Waits until `look` has a result, which a write or a survey brings. `None` if that takes until `end`.
-    pub(crate) async fn wait_until<T>(&self, end: Instant, look: impl Fn(&QueueInner) -> Option<T>) -> Option<T> {
+    /// Waits until `look` has a result, which a write or a reconciliation brings. `None` if that takes until
+    /// `deadline`.
+    pub(crate) async fn wait_until<T>(&self, deadline: Instant, look: impl Fn(&QueueInner) -> Option<T>) -> Option<T> {
         loop {
+            // Listening begins before the look, so that a signal between the two is not missed.
             let stored = pin!(self.stored.notified());
             if let Some(found) = look(&self.inner.lock()) {
                 return Some(found);
             }
-            timeout_at(end, stored).await.ok()?;
+            timeout_at(deadline, stored).await.ok()?;
         }
     }
 
-    /// Whether the changes are committed by `end`.
-    pub(crate) async fn is_saved_by(&self, end: Instant, receipt: Option<Receipt>) -> bool {
+    /// Whether the changes are committed by `deadline`.
+    pub(crate) async fn is_saved_by(&self, deadline: Instant, receipt: Option<Receipt>) -> bool {
         let Some(receipt) = receipt else { return true };
-        self.wait_until(end, |led| led.dispatcher.is_saved(receipt)).await.unwrap_or(false)
+        self.wait_until(deadline, |inner| inner.dispatcher.is_saved(receipt)).await.unwrap_or(false)
     }
 
     /// Begins to serve a partition. See [`Dispatcher::load`].
     pub(crate) fn load(self: &Arc<Self>, reader: Arc<PartitionReader>, state: State, agreed_end: Offset) {
-        self.change(|led| {
-            led.unload(reader.stream_partition);
-            led.dispatcher.load(state, agreed_end);
-            led.dispatcher.set_readable_end(reader.stream_partition, reader.replica.readable_end(led.isolation()));
+        self.change(|inner| {
+            inner.unload(reader.stream_partition);
+            inner.dispatcher.load(state, agreed_end);
+            inner.dispatcher.set_readable_end(reader.stream_partition, reader.replica.readable_end(inner.isolation()));
             let task = tokio::spawn(follow_end(Arc::downgrade(self), Arc::clone(&reader))).abort_handle();
-            led.readers.insert(reader.stream_partition, WatchedReader { reader, task });
+            inner.readers.insert(reader.stream_partition, WatchedReader { reader, task });
         });
     }
 
-    /// Ends it for its members, and frees its memory.
-    pub(crate) fn close(&self, end: QueueError) {
-        self.change(|led| {
-            Vec::from_iter(led.readers.keys().copied())
-                .into_iter()
-                .for_each(|stream_partition| led.unload(stream_partition));
-            led.wakers.values().for_each(|waker| waker.notify_one());
-            led.close_reason.get_or_insert(end);
+    /// Ends it for its workers, and frees its memory.
+    pub(crate) fn close(&self, reason: QueueError) {
+        self.change(|inner| {
+            for stream_partition in inner.stream_partitions() {
+                inner.unload(stream_partition);
+            }
+            inner.wakers.values().for_each(|waker| waker.notify_one());
+            inner.close_reason.get_or_insert(reason);
         });
         self.stored.notify_waiters();
     }
@@ -200,8 +213,8 @@ async fn follow_end(queue: Weak<ActiveQueue>, reader: Arc<PartitionReader>) {
         if !reader.is_still_leader() {
             return queue.reconcile_wanted.notify_one();
         }
-        queue.change(|led| {
-            led.dispatcher.set_readable_end(reader.stream_partition, reader.replica.readable_end(led.isolation()))
+        queue.change(|inner| {
+            inner.dispatcher.set_readable_end(reader.stream_partition, reader.replica.readable_end(inner.isolation()))
         });
         drop(queue);
         changed.await;
@@ -217,7 +230,7 @@ impl QueueInner {
         isolation_of(&self.queue)
     }
 
-    /// Uses a newer version of the queue. Members that wait return, because their rights have to be checked again.
+    /// Uses a newer version of the queue. Workers that wait return, because their rights have to be checked again.
     pub(crate) fn follow(&mut self, queue: &Arc<Queue>) {
         if queue.version > self.queue.version {
             self.queue = Arc::clone(queue);
@@ -237,10 +250,9 @@ impl QueueInner {
 
     /// The partition, if it is loaded.
     pub(crate) fn reader(&self, stream_partition: StreamPartition) -> Option<&Arc<PartitionReader>> {
-        self.readers
-            .get(&stream_partition)
-            .map(|it| &it.reader)
-            .filter(|_| self.dispatcher.head(stream_partition).is_some())
+        // After a refused write, the dispatcher has unloaded a partition whose reader is still here.
+        self.dispatcher.head(stream_partition)?;
+        self.readers.get(&stream_partition).map(|watched| &watched.reader)
     }
 
     pub(crate) fn stream_partitions(&self) -> Vec<StreamPartition> {
@@ -250,16 +262,16 @@ impl QueueInner {
     pub(crate) fn unload(&mut self, stream_partition: StreamPartition) {
         self.dispatcher.unload(stream_partition);
         self.readers.remove(&stream_partition);
-        self.buffers.retain(|shelved| shelved.stream_partition != stream_partition);
+        self.buffers.retain(|slot| slot.stream_partition != stream_partition);
     }
 
     /// Notes why a kind of work fails, or that it works. The log has each trouble once.
-    pub(crate) fn set_trouble(&mut self, work: QueueTask, text: Option<String>) {
-        let before = self.troubles.remove(&work);
+    pub(crate) fn set_trouble(&mut self, task: QueueTask, text: Option<String>) {
+        let before = self.troubles.remove(&task);
         let Some(text) = text else { return };
-        if before.is_none() && work >= QueueTask::DeadLetters {
+        if before.is_none() && task >= QueueTask::DeadLetters {
             tracing::warn!(queue = ?self.queue.name.as_str(), trouble = text, "failed messages wait for their copies");
         }
-        self.troubles.insert(work, Trouble { text, since: before.map_or_else(Instant::now, |before| before.since) });
+        self.troubles.insert(task, Trouble { text, since: before.map_or_else(Instant::now, |before| before.since) });
     }
 }

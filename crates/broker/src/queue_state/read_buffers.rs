@@ -1,5 +1,5 @@
-//! The way of messages from a log to a member. The dispatcher offers offsets, a read puts their batches on a shelf, and
-//! members take from the shelf. A read belongs to no member, so a member that stops holds up no other one.
+//! The way of messages from a log to a worker. The dispatcher offers offsets, a read puts their batches into a buffer,
+//! and workers take from the buffer. A read belongs to no worker, so a worker that stops holds up no other one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use super::active_queue::{ActiveQueue, QueueInner};
 use super::partition_reader::{PartitionReader, RETRY_READ_BYTES, Unreadable};
 
-/// The most shelves of a queue. Members empty a shelf before they go on to another partition.
+/// The most buffers of a queue. Workers empty a buffer before they go on to another partition.
 const BUFFERS_MAX: usize = 8;
-/// How long a shelf is kept. With slow members, the next partition has its turn then.
+/// How long a buffer is kept. With slow workers, the next partition has its turn then.
 const BUFFER_TTL: Duration = Duration::from_secs(1);
 /// The same if its messages may expire, or the memory for reads had no room for it.
 const SHORT_BUFFER_TTL: Duration = Duration::from_millis(50);
@@ -42,22 +42,31 @@ struct BufferContent {
     _memory: ReadBatches,
 }
 
-/// The next step of a member's request.
+/// How strictly a step keeps to the bytes that a worker wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ByteLimit {
+    /// The first delivery of an answer may be larger. Otherwise a large message would never be delivered.
+    Soft,
+    /// A batch that is too large is left for the next request.
+    Hard,
+}
+
+/// The next step of a worker's request.
 #[derive(Debug)]
 pub(crate) enum TakeStep {
     Delivered(Delivery),
-    /// The offered offsets had nothing for the member. The next offer may have.
+    /// The offered offsets had nothing for the worker. The next offer may have.
     Again,
-    /// The member has to start this read. Then it goes on as after `Reading`.
+    /// The worker has to start this read. Then it goes on as after `Reading`.
     Read(Read),
-    /// The member has to wait until a read has ended.
+    /// The worker has to wait until a read has ended.
     Reading,
     /// The next batch is too large for the rest of the answer.
     Full,
     Nothing,
 }
 
-/// A read for a shelf.
+/// A read for a buffer.
 #[derive(Debug)]
 #[must_use = "members wait for its shelf"]
 pub(crate) struct Read {
@@ -70,41 +79,47 @@ pub(crate) struct Read {
 }
 
 impl QueueInner {
-    /// Only the first messages of an answer may have more bytes than are wanted.
-    pub(crate) fn step(&mut self, member: WorkerId, want: TakeLimits, is_first: bool) -> TakeStep {
+    /// Delivers the dispatcher's next offer from a buffer, or says what has to happen first.
+    pub(crate) fn step(&mut self, worker: WorkerId, want: TakeLimits, byte_limit: ByteLimit) -> TakeStep {
         self.drop_expired_buffers();
-        let at_hand = Vec::from_iter(self.buffers.iter().filter(|it| it.is_new).map(|it| it.stream_partition));
-        let Some(offer) = self.dispatcher.offer(member, &at_hand) else { return TakeStep::Nothing };
+        let buffered = Vec::from_iter(self.buffers.iter().filter(|slot| slot.is_new).map(|it| it.stream_partition));
+        let Some(offer) = self.dispatcher.offer(worker, &buffered) else { return TakeStep::Nothing };
         let Some(reader) =
             self.readers.get(&offer.stream_partition).map(|it| Arc::clone(&it.reader)).filter(|it| it.may_deliver())
         else {
             return self.postpone(&offer, Unreadable::TRANSIENT);
         };
-        let (start, is_new) = (offer.offsets.start, offer.is_new);
-        // A shelf may still have what an operator has just removed.
+        let start = offer.offsets.start;
+        let is_new = offer.is_new;
+
+        // A buffer may still have what an operator has just removed.
         if reader.log_start() > start {
             self.dispatcher.skip_removed(&offer, reader.log_start());
             return TakeStep::Again;
         }
-        let answers = |it: &BufferSlot| match &it.content {
+
+        let answers = |slot: &BufferSlot| match &slot.content {
             Some(BufferContent { buffer: Ok(buffer), .. }) => buffer.covers(start),
-            Some(BufferContent { buffer: Err(_), .. }) => it.start == start,
-            None => it.is_new == is_new,
+            Some(BufferContent { buffer: Err(_), .. }) => slot.start == start,
+            None => slot.is_new == is_new,
         };
         if let Some(position) =
-            self.buffers.iter().position(|it| it.stream_partition == offer.stream_partition && answers(it))
+            self.buffers.iter().position(|slot| slot.stream_partition == offer.stream_partition && answers(slot))
         {
-            let taken = self.take_from(position, member, &offer, want, is_first);
+            let taken = self.take_from(position, worker, &offer, want, byte_limit);
             return taken.unwrap_or_else(|error| self.postpone(&offer, error));
         }
-        self.buffers
-            .retain(|it| it.content.is_none() || (it.stream_partition, it.is_new) != (offer.stream_partition, is_new));
+
+        self.buffers.retain(|slot| {
+            slot.content.is_none() || (slot.stream_partition, slot.is_new) != (offer.stream_partition, is_new)
+        });
         if self.buffers.len() >= BUFFERS_MAX {
-            let Some(oldest) = self.buffers.iter().position(|it| it.content.is_some()) else {
+            let Some(oldest) = self.buffers.iter().position(|slot| slot.content.is_some()) else {
                 return TakeStep::Reading;
             };
             self.buffers.remove(oldest);
         }
+
         self.buffers.push(BufferSlot { stream_partition: offer.stream_partition, start, is_new, content: None });
         let count = usize::try_from(want.count.min(offer.count_max)).unwrap_or(usize::MAX);
         let bytes_max = count.saturating_mul(MESSAGE_READ_BYTES).clamp(RETRY_READ_BYTES, READ_BYTES_MAX);
@@ -120,10 +135,10 @@ impl QueueInner {
     fn take_from(
         &mut self,
         position: usize,
-        member: WorkerId,
+        worker: WorkerId,
         offer: &Offer,
         want: TakeLimits,
-        is_first: bool,
+        byte_limit: ByteLimit,
     ) -> Result<TakeStep, Unreadable> {
         let buffer = match &mut self.buffers[position].content {
             None => return Ok(TakeStep::Reading),
@@ -136,14 +151,20 @@ impl QueueInner {
         };
         let takes_whole_batches = want.takes_whole_batches && offer.is_new;
         let want = TakeLimits { count: want.count.min(offer.count_max), takes_whole_batches, ..want };
-        let cut_to = if is_first { want } else { TakeLimits { bytes: usize::MAX, ..want } };
+        let cut_to = match byte_limit {
+            ByteLimit::Soft => want,
+            ByteLimit::Hard => TakeLimits { bytes: usize::MAX, ..want },
+        };
         let batch_slice = buffer.batch_slice(offer.offsets.start, cut_to)?.ok_or(Unreadable::TRANSIENT)?;
-        if !is_first && batch_slice.batch.unpacked_bytes().max(batch_slice.batch.bytes().len()) > want.bytes {
+        if byte_limit == ByteLimit::Hard
+            && batch_slice.batch.unpacked_bytes().max(batch_slice.batch.bytes().len()) > want.bytes
+        {
             return Ok(TakeStep::Full);
         }
+
         let limit = if takes_whole_batches { u64::MAX } else { want.count };
-        let given = self.dispatcher.deliver(
-            member,
+        let delivered = self.dispatcher.deliver(
+            worker,
             offer,
             &batch_slice.present,
             batch_slice.batch.header().end_offset(),
@@ -154,11 +175,8 @@ impl QueueInner {
         {
             self.buffers.remove(position);
         }
-        Ok(given
-            .map(|given| delivery(offer.stream_partition, &batch_slice, given))
-            .transpose()?
-            .flatten()
-            .map_or(TakeStep::Again, TakeStep::Delivered))
+        let Some(delivered) = delivered else { return Ok(TakeStep::Again) };
+        Ok(delivery(offer.stream_partition, &batch_slice, delivered)?.map_or(TakeStep::Again, TakeStep::Delivered))
     }
 
     fn postpone(&mut self, offer: &Offer, Unreadable { pause, trouble }: Unreadable) -> TakeStep {
@@ -168,23 +186,23 @@ impl QueueInner {
 
     pub(crate) fn drop_expired_buffers(&mut self) {
         let now = Instant::now();
-        self.buffers.retain(|it| it.content.as_ref().is_none_or(|content| now < content.until));
+        self.buffers.retain(|slot| slot.content.as_ref().is_none_or(|content| now < content.until));
     }
 }
 
 fn delivery(
     stream_partition: StreamPartition,
     batch_slice: &BatchSlice,
-    given: DeliveredOffsets,
+    delivered: DeliveredOffsets,
 ) -> Result<Option<Delivery>, BatchError> {
-    let DeliveredOffsets { offsets, tries, serial, is_suspect } = given;
+    let DeliveredOffsets { offsets, tries, serial, is_suspect } = delivered;
     let Some((first, last)) = offsets.first().zip(offsets.last()) else { return Ok(None) };
     let batch = batch_slice.batch.part(&(first.start..last.end))?;
     Ok(batch.map(|batch| Delivery { stream_partition, batch, offsets, tries, serial, is_suspect }))
 }
 
 impl Read {
-    /// Fills the shelf, and wakes the members that wait for a read. It uses the memory for reads of `owner`.
+    /// Fills the buffer, and wakes the workers that wait for a read. It uses the memory for reads of `owner`.
     pub(crate) async fn run(self, queue: Arc<ActiveQueue>, owner: Option<Owner>) {
         let Self { reader, offer: Offer { stream_partition, offsets, is_new, .. }, bytes_max, isolation, is_local } =
             self;
@@ -192,6 +210,7 @@ impl Read {
         for batch in read.iter_mut().flat_map(|read| &mut read.batches).filter(|it| is_local && it.is_merged()) {
             *batch = batch.emptied();
         }
+
         let lasts = read.as_ref().is_ok_and(|it| it.had_room() && it.batches.iter().all(|it| !it.header().may_expire));
         let buffer = read.as_mut().map(|read| ReadBuffer::new(offsets.start, std::mem::take(&mut read.batches)));
         let content = BufferContent {
@@ -199,13 +218,15 @@ impl Read {
             until: Instant::now() + if lasts { BUFFER_TTL } else { SHORT_BUFFER_TTL },
             _memory: read.unwrap_or_default(),
         };
-        queue.change(|led| {
-            let is_own = |it: &&mut BufferSlot| {
-                (it.stream_partition, it.start, it.is_new) == (stream_partition, offsets.start, is_new)
+        queue.change(|inner| {
+            let is_own = |slot: &&mut BufferSlot| {
+                (slot.stream_partition, slot.start, slot.is_new) == (stream_partition, offsets.start, is_new)
             };
-            let is_outdated = led.isolation() != isolation || !reader.is_still_leader();
-            if let Some(shelved) = led.buffers.iter_mut().find(is_own).filter(|_| !is_outdated) {
-                shelved.content = Some(content);
+            // A read under another isolation may have aborted messages, and one from an ended leadership may have
+            // messages that the log has replaced.
+            let is_outdated = inner.isolation() != isolation || !reader.is_still_leader();
+            if !is_outdated && let Some(slot) = inner.buffers.iter_mut().find(is_own) {
+                slot.content = Some(content);
             }
         });
         queue.read_ended.notify_waiters();

@@ -1,6 +1,11 @@
-//! Copies failed messages to their dead letter stream. The order is: the state says `dead_lettering`, the copy is
-//! committed, the state says done. After a crash in between, the copy is made again under the same id, and is stored
-//! once.
+//! Copies failed messages to their dead letter stream, in three steps:
+//!
+//! 1. The dispatcher saves the message as dead-lettering. From then on no leader redelivers it.
+//! 2. This task publishes the copy, and waits for its commit.
+//! 3. The dispatcher saves the message as done.
+//!
+//! After a crash before step 3, the next leader repeats step 2. Its copy has the same message id, so the stream stores
+//! only one letter, provided that its duplicate window has not passed.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,11 +13,11 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_queues::{DeadLetter, DeadLetterRange, DeadLetterResult, Origin, StreamPartition};
+use liftbridge_queues::{DeadLetter, DeadLetterRange, DeadLetterResult, Origin, ReadBuffer, StreamPartition};
 use liftbridge_types::{Message, Offset};
 use tokio::time::{Instant, sleep};
 
-use super::targets::CopyError;
+use super::targets::{CopyError, PendingCopy};
 use crate::broker::QueueCalls;
 use crate::queue_state::{ActiveQueue, PartitionReader, QueueInner, QueueTask, Unreadable};
 
@@ -28,97 +33,148 @@ const PASS_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a copy has failed.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Where a pass over the leaving messages goes on.
-type CopyCursor = Option<(StreamPartition, Offset)>;
+/// One pass over all messages that wait for their dead letters. Those that it cannot copy stay for the next pass.
+#[derive(Default)]
+struct Pass {
+    /// Where it goes on. `None` at its start.
+    cursor: Option<(StreamPartition, Offset)>,
+    /// The last reason why a message was not copied.
+    trouble: Option<String>,
+    /// Whether it has reached the end, or the dead letter stream takes no copies now.
+    has_ended: bool,
+}
+
+/// The copies that are on their way together.
+#[derive(Default)]
+struct CopyBatch {
+    copies: Vec<(DeadLetterRange, PendingCopy)>,
+    bytes: usize,
+    /// The last read of the partition at the cursor.
+    buffer: Option<ReadBuffer>,
+}
+
+/// One message that waits for its dead letter.
+struct FailedMessage {
+    queue: Arc<Queue>,
+    reader: Arc<PartitionReader>,
+    /// Has exactly one offset.
+    range: DeadLetterRange,
+}
+
+impl Pass {
+    fn next_message(&self, inner: &QueueInner) -> Option<FailedMessage> {
+        let mut range = inner.dispatcher.dead_lettering(self.cursor).next()?;
+        range.offsets.end = range.offsets.start.next();
+        let reader = Arc::clone(inner.reader(range.stream_partition)?);
+        Some(FailedMessage { queue: Arc::clone(&inner.queue), reader, range })
+    }
+}
 
 impl QueueCalls<'_> {
-    pub(super) async fn copy_dead_letters(self, led: &ActiveQueue) -> Infallible {
+    /// Publishes the dead letters of a queue for as long as it is active here.
+    pub(super) async fn copy_dead_letters(self, active: &ActiveQueue) -> Infallible {
         loop {
-            let has_dead_lettering = |it: &QueueInner| it.dispatcher.dead_lettering(None).next();
-            if led.wait_until(Instant::now() + FAILURE_PAUSE, has_dead_lettering).await.is_none() {
-                led.change(|it| it.set_trouble(QueueTask::DeadLetters, None));
+            let has_dead_lettering = |inner: &QueueInner| inner.dispatcher.dead_lettering(None).next();
+            if active.wait_until(Instant::now() + FAILURE_PAUSE, has_dead_lettering).await.is_none() {
+                active.change(|inner| inner.set_trouble(QueueTask::DeadLetters, None));
                 continue;
             }
             let began = Instant::now();
-            let mut next = None;
-            let mut trouble = None;
-            while let Some(later) = self.copy_some(led, next, &mut trouble).await {
-                next = Some(later);
+            let mut pass = Pass::default();
+            while !pass.has_ended {
+                self.copy_batch(active, &mut pass).await;
             }
-            led.change(|it| it.set_trouble(QueueTask::DeadLetters, trouble.clone()));
-            if trouble.is_some() {
+            active.change(|inner| inner.set_trouble(QueueTask::DeadLetters, pass.trouble.clone()));
+            if pass.trouble.is_some() {
                 sleep((began.elapsed() * PAUSE_PER_PASS_TIME).clamp(FAILURE_PAUSE, PASS_PAUSE_MAX)).await;
             }
         }
     }
 
-    /// Copies the leaving messages from `next` on, as many as go together. One that cannot be read, or that
-    /// does not fit the target's schema, is passed. Returns `None` at the end, and when the target refuses.
-    async fn copy_some(self, led: &ActiveQueue, mut next: CopyCursor, trouble: &mut Option<String>) -> CopyCursor {
-        let (mut copies, mut bytes, mut buffer, mut last) = (Vec::new(), 0, None, None);
-        let end = Instant::now() + BATCHING_TIME_MAX;
+    /// Publishes the next dead letters of a pass, and waits for their commits.
+    async fn copy_batch(self, active: &ActiveQueue, pass: &mut Pass) {
+        let mut batch = CopyBatch::default();
+        let deadline = Instant::now() + BATCHING_TIME_MAX;
+        let first_cursor = pass.cursor;
         for _ in 0..COPIES_MAX {
             tokio::task::consume_budget().await;
-            let found = led.change(|it| {
-                let dead_lettering = it.dispatcher.dead_lettering(next).next()?;
-                Some((Arc::clone(&it.queue), Arc::clone(it.reader(dead_lettering.stream_partition)?), dead_lettering))
-            });
-            let Some((queue, reader, dead_lettering)) =
-                found.filter(|_| bytes < COPIES_BYTES_MAX && Instant::now() < end)
-            else {
+            let Some(message) = active.change(|inner| pass.next_message(inner)) else { break };
+            if batch.bytes >= COPIES_BYTES_MAX || Instant::now() >= deadline {
                 break;
-            };
-            let (stream_partition, offset) = (dead_lettering.stream_partition, dead_lettering.offsets.start);
-            let dead_lettering = DeadLetterRange { offsets: offset..offset.next(), ..dead_lettering };
-            buffer.take_if(|_| next.is_some_and(|(before, _)| before != stream_partition));
-            next = Some((stream_partition, offset.next()));
-            last = next;
-            let Some(target) = &queue.settings().dead_letter else {
-                led.change(|it| it.dispatcher.finish_dead_lettering(&dead_lettering, DeadLetterResult::Dropped));
-                continue;
-            };
-            let on_behalf = match self.admit_copy(&queue, reader.partition.route().stream.as_str()).await {
-                Ok(on_behalf) => on_behalf,
-                Err(reason) => {
-                    *trouble = Some(reason);
-                    // The owner may still read the other streams of the queue.
-                    next = Some((stream_partition, Offset::MAX));
-                    last = next;
-                    continue;
-                }
-            };
-            match reader.record(offset, &mut buffer).await {
-                Ok(Some(record)) => {
-                    let letter = dead_letter(&queue, &reader, &dead_lettering, &record);
-                    bytes += letter.payload_bytes();
-                    match self.copy_to(&on_behalf, &queue, target.as_str(), letter).await {
-                        Ok(copy) => copies.push((dead_lettering, copy)),
-                        Err(CopyError::SchemaMismatch(reason)) => *trouble = Some(reason),
-                        Err(CopyError::Refused(reason)) => {
-                            *trouble = Some(reason);
-                            last = None;
-                            break;
-                        }
-                    }
-                }
-                Ok(None) => {
-                    led.change(|it| it.dispatcher.finish_dead_lettering(&dead_lettering, DeadLetterResult::Missed))
-                }
-                Err(Unreadable { trouble: why, .. }) => {
-                    *trouble = Some(why.clone().unwrap_or_else(|| "a failed message cannot be read now".to_owned()));
-                    led.change(|it| it.dispatcher.note_trouble(stream_partition, why));
-                }
+            }
+            self.begin_copy(active, message, pass, &mut batch).await;
+            if pass.has_ended {
+                break;
             }
         }
-        for (dead_lettering, copy) in copies {
+        if pass.cursor == first_cursor {
+            pass.has_ended = true;
+        }
+
+        // A message is done only when its copy is committed. Before that, the dead letter stream could still lose it.
+        for (range, copy) in batch.copies {
             match copy.committed().await {
                 Ok(()) => {
-                    led.change(|it| it.dispatcher.finish_dead_lettering(&dead_lettering, DeadLetterResult::Copied))
+                    active.change(|inner| inner.dispatcher.finish_dead_lettering(&range, DeadLetterResult::Copied))
                 }
-                Err(refusal) => (*trouble, last) = (Some(refusal.to_string()), None),
+                Err(refusal) => {
+                    pass.trouble = Some(refusal.to_string());
+                    pass.has_ended = true;
+                }
             }
         }
-        last
+    }
+
+    /// Reads one message, publishes its dead letter, and moves the cursor past it.
+    async fn begin_copy(self, active: &ActiveQueue, message: FailedMessage, pass: &mut Pass, batch: &mut CopyBatch) {
+        let FailedMessage { queue, reader, range } = message;
+        let stream_partition = range.stream_partition;
+        // A buffer knows only offsets, so that of another partition would return the wrong message.
+        if pass.cursor.is_some_and(|(previous, _)| previous != stream_partition) {
+            batch.buffer = None;
+        }
+        pass.cursor = Some((stream_partition, range.offsets.end));
+
+        let Some(target) = &queue.settings().dead_letter else {
+            active.change(|inner| inner.dispatcher.finish_dead_lettering(&range, DeadLetterResult::Dropped));
+            return;
+        };
+        let on_behalf = match self.admit_copy(&queue, reader.partition.route().stream.as_str()).await {
+            Ok(on_behalf) => on_behalf,
+            Err(reason) => {
+                pass.trouble = Some(reason);
+                // Only this partition is skipped, because the owner may still read the other streams of the queue.
+                pass.cursor = Some((stream_partition, Offset::MAX));
+                return;
+            }
+        };
+
+        let record = match reader.record(range.offsets.start, &mut batch.buffer).await {
+            Ok(Some(record)) => record,
+            Ok(None) => {
+                active.change(|inner| inner.dispatcher.finish_dead_lettering(&range, DeadLetterResult::Missed));
+                return;
+            }
+            // The message stays pending, because a repair or the archive may bring it back.
+            Err(Unreadable { trouble, .. }) => {
+                pass.trouble =
+                    Some(trouble.clone().unwrap_or_else(|| "a failed message cannot be read now".to_owned()));
+                active.change(|inner| inner.dispatcher.note_trouble(stream_partition, trouble));
+                return;
+            }
+        };
+
+        let letter = dead_letter(&queue, &reader, &range, &record);
+        batch.bytes += letter.payload_bytes();
+        match self.copy_to(&on_behalf, &queue, target.as_str(), letter).await {
+            Ok(copy) => batch.copies.push((range, copy)),
+            // Other letters may fit the schema, so the pass goes on.
+            Err(CopyError::SchemaMismatch(reason)) => pass.trouble = Some(reason),
+            Err(CopyError::Refused(reason)) => {
+                pass.trouble = Some(reason);
+                pass.has_ended = true;
+            }
+        }
     }
 }
 
@@ -128,8 +184,9 @@ fn dead_letter(
     DeadLetterRange { stream_partition, tries, final_failure, .. }: &DeadLetterRange,
     record: &Record,
 ) -> Message {
-    let (StreamPartition { stream: stream_id, partition }, offset, time) =
-        (*stream_partition, record.offset, record.time);
+    let StreamPartition { stream: stream_id, partition } = *stream_partition;
+    let offset = record.offset;
+    let time = record.time;
     let letter = DeadLetter {
         queue: queue.name.to_string(),
         origin: Origin { stream: reader.partition.route().stream.to_string(), stream_id, partition, offset, time },
@@ -138,5 +195,8 @@ fn dead_letter(
         error: final_failure.error.clone(),
         has_body: queue.settings().dead_letter_body,
     };
-    letter.copy_of(record, &format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, final_failure.at))
+
+    // Each part of the id is in the saved state, so every leader makes the same id for this failure.
+    let id = format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, final_failure.at);
+    letter.copy_of(record, &id)
 }

@@ -10,7 +10,9 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_coordinator::SharedTable;
 use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaCount};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
-use liftbridge_types::{GroupId, Offset, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs};
+use liftbridge_types::{
+    GroupId, Offset, QueueSettings, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs,
+};
 
 use super::targets::{own_dead_letter_stream, targets_of};
 use crate::broker::QueueCalls;
@@ -115,8 +117,9 @@ impl QueuePlan {
 
     /// Whether the server will copy messages, or parts of them, that it has not copied to this queue's targets so far.
     pub fn copies_more(&self) -> bool {
-        let (before, after) = (self.before.as_ref().map(|before| before.settings()), self.after.settings());
-        let copies = |it: &liftbridge_types::QueueSettings| (it.dead_letter.clone(), it.dead_letter_body);
+        let before = self.before.as_ref().map(|before| before.settings());
+        let after = self.after.settings();
+        let copies = |settings: &QueueSettings| (settings.dead_letter.clone(), settings.dead_letter_body);
         self.added().next().is_some() || before.map(copies) != Some(copies(after))
     }
 }
@@ -171,8 +174,12 @@ impl QueueCalls<'_> {
     /// # Errors
     /// When one cannot.
     pub fn check_targets(self, plan: &QueuePlan) -> Result<(), QueueError> {
-        let mut targets = plan.targets.iter().filter(|_| plan.copies_more());
-        targets.try_for_each(|target| self.check_target(&plan.after, target)).map_err(QueueError::Invalid)
+        if plan.copies_more() {
+            for target in &plan.targets {
+                self.check_target(&plan.after, target).map_err(QueueError::Invalid)?;
+            }
+        }
+        Ok(())
     }
 
     async fn change_streams(self, queue: &mut Queue, change: &StreamsChange) -> Result<(), QueueError> {
@@ -181,10 +188,11 @@ impl QueueCalls<'_> {
         let names: BTreeSet<_> = names.iter().map(|name| stream_name(name)).collect::<Result<_, _>>()?;
         let reports = queue.settings().reports.then(|| failed_stream(queue.name.as_str()));
         let is_for_reports = |name: &StreamName| Some(name.as_str()) == reports.as_deref();
+        if names.iter().any(is_for_reports) {
+            return Err(invalid("the stream for reports belongs to the queue"));
+        }
+
         match change {
-            _ if names.iter().any(is_for_reports) => {
-                return Err(invalid("the stream for reports belongs to the queue"));
-            }
             StreamsChange::Remove(_) => {
                 queue.streams.retain(|name, _| !names.contains(name));
                 return Ok(());
@@ -193,6 +201,7 @@ impl QueueCalls<'_> {
             StreamsChange::Replace(_) => queue.streams.retain(|name, _| names.contains(name) || is_for_reports(name)),
             StreamsChange::Add(_) => {}
         }
+
         for name in names {
             if let Entry::Vacant(entry) = queue.streams.entry(name) {
                 let name = entry.key().as_str();
@@ -204,7 +213,8 @@ impl QueueCalls<'_> {
         if queue.streams.contains_key(QUEUES.name) && self.broker.is_servers_stream(QUEUES.name) {
             return Err(invalid("a queue cannot read `__queues`, because each ack is a message there"));
         }
-        // A share group keeps the topics that its members have left behind.
+
+        // A share group keeps the topics that its workers have left behind.
         if queue.streams.len() > STREAMS_MAX {
             queue.streams.retain(|name, _| self.broker.agreed(name.as_str()).is_some());
         }
@@ -222,7 +232,8 @@ impl QueueCalls<'_> {
         };
         let reports = plan.after.settings().reports.then(|| failed_stream(plan.after.name.as_str()));
         for text in plan.targets.iter().chain(&reports) {
-            let (name, is_for_reports) = (stream_name(text)?, Some(text) == reports.as_ref());
+            let name = stream_name(text)?;
+            let is_for_reports = Some(text) == reports.as_ref();
             if is_for_reports {
                 let stream =
                     QueuedStream { generation: 0, stream_id: liftbridge_types::StreamId::new(0), starts: Vec::new() };
@@ -233,9 +244,11 @@ impl QueueCalls<'_> {
             }
             let mut overrides = SettingOverrides {
                 retention_max_age: Some(RETENTION),
+                // A new leader repeats the copies that were under way. The window drops those duplicates.
                 duplicate_window: Some(DUPLICATE_WINDOW),
-                // Otherwise a power cut could keep a message done, and take its copy back.
+                // Without a sync, a power cut could lose a copy whose message is already saved as done.
                 sync: Some(SyncPolicy::Commit),
+                // Compaction would let a copy replace an earlier one with the same key.
                 compact_enabled: Some(false),
                 optimistic_concurrency_control: Some(false),
                 encryption: is_encrypted.then_some(true),
@@ -279,13 +292,14 @@ impl QueueCalls<'_> {
     pub async fn put(self, request: Authorized<QueuePlan>) -> Result<Option<Arc<Queue>>, QueueError> {
         let mut queue = request.into_request().after;
         self.make_store().await?;
-        let (start, reports) = (queue.settings().start, queue.settings().reports);
+        let start = queue.settings().start;
+        let reports = queue.settings().reports;
         let sources = Vec::from_iter(super::sources(&queue).map(|(name, _)| name.to_owned()));
-        for (name, added) in queue
-            .streams
-            .iter_mut()
-            .filter(|(name, it)| it.generation == 0 && sources.iter().any(|it| it == name.as_str()))
-        {
+        for (name, added) in &mut queue.streams {
+            let is_new = added.generation == 0;
+            if !is_new || !sources.iter().any(|source| source == name.as_str()) {
+                continue;
+            }
             let stream =
                 self.node.replicas.streams.get(name.as_str()).ok_or_else(|| QueueError::NoStream(name.to_string()))?;
             // Older reports were for another queue of this name.
@@ -298,7 +312,10 @@ impl QueueCalls<'_> {
 
     pub(crate) async fn commit(self, mut queue: Queue) -> Result<Option<Arc<Queue>>, QueueError> {
         // A server of an earlier release would lose the owner, and then have another state than the others.
-        queue.assigned_owner.take_if(|_| !self.checks_owners());
+        if !self.checks_owners() {
+            queue.assigned_owner = None;
+        }
+
         let name = queue.name.clone();
         let creator = queue.creator.clone();
         match self.broker.reach(Command::PutQueue(Box::new(queue))).await {
@@ -310,18 +327,17 @@ impl QueueCalls<'_> {
                 Ok(None)
             }
             Err(error) => Err(error.translate(QueueError::Metadata, |rejection| {
-                (*rejection == Rejection::TooManyQueues).then(|| {
-                    self.node.shared_tables.refused(&QUEUE_NAMES, creator.as_ref());
-                    QueueError::Full(format!(
-                        "this client has its share of the cluster's queues: {}",
-                        QUEUE_NAMES.remedy
-                    ))
-                })
+                if *rejection != Rejection::TooManyQueues {
+                    return None;
+                }
+                self.node.shared_tables.refused(&QUEUE_NAMES, creator.as_ref());
+                let text = format!("this client has its share of the cluster's queues: {}", QUEUE_NAMES.remedy);
+                Some(QueueError::Full(text))
             })),
         }
     }
 
-    /// Deletes a queue. Its members end, its states are deleted soon, and its streams stay.
+    /// Deletes a queue. Its workers end, its states are deleted soon, and its streams stay.
     ///
     /// # Errors
     /// When the cluster cannot commit the change.
@@ -332,36 +348,44 @@ impl QueueCalls<'_> {
 }
 
 fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueError> {
-    let (mut texts, had_reports) = (queue.texts().clone(), queue.settings().reports);
+    let mut texts = queue.texts().clone();
+    let had_reports = queue.settings().reports;
     if request.mode == PutQueueMode::New && !request.settings.contains_key("dead-letter") {
         let own = stream_name(&own_dead_letter_stream(queue));
         let own = own.map_err(|error| invalid(format_args!("{error}. Name another stream with `dead-letter`")))?;
         texts.insert("dead-letter".to_owned(), own.to_string());
     }
+
     for (name, text) in &request.settings {
         let Some(text) = text else {
             texts.remove(name);
             continue;
         };
-        // The metadata keeps each setting as its own text, because that of a client can have any length.
+        let is_kafka_config = request.mode == PutQueueMode::GroupConfigs && name.contains('.');
+        if is_kafka_config {
+            texts.insert(name.clone(), text.clone());
+            continue;
+        }
+        // The metadata keeps the printed form of the value, because the client's text can have any length.
         let mut settings = queue.settings().clone();
-        let stored = match request.mode == PutQueueMode::GroupConfigs && name.contains('.') {
-            true => None,
-            false => settings.set(name, text).map(|()| settings.texts().into_iter().find(|(it, _)| it == name))?,
-        };
+        settings.set(name, text)?;
+        let stored = settings.texts().into_iter().find(|(setting, _)| setting == name);
         texts.insert(name.clone(), stored.map_or_else(|| text.clone(), |(_, text)| text));
     }
     queue.set_texts(texts)?;
-    match queue.settings() {
-        it if it.reports != had_reports && request.mode != PutQueueMode::New => {
-            Err(invalid("`reports` cannot be changed"))
-        }
-        it if it.reports && !it.dead_letter_body => Err(invalid("a queue with `reports` needs `dead-letter-body`")),
-        it if it.reports
-            && it.dead_letter.as_ref().is_some_and(|it| it.as_str() == retry_stream(queue.name.as_str())) =>
-        {
-            Err(invalid("the retry stream cannot be the `dead-letter` stream, too"))
-        }
-        _ => Ok(()),
+
+    let settings = queue.settings();
+    if settings.reports != had_reports && request.mode != PutQueueMode::New {
+        return Err(invalid("`reports` cannot be changed"));
     }
+    // A replay in such a queue copies the letter itself to the retry stream, so the letter must have the message.
+    if settings.reports && !settings.dead_letter_body {
+        return Err(invalid("a queue with `reports` needs `dead-letter-body`"));
+    }
+
+    let retries = retry_stream(queue.name.as_str());
+    if settings.reports && settings.dead_letter.as_ref().is_some_and(|stream| stream.as_str() == retries) {
+        return Err(invalid("the retry stream cannot be the `dead-letter` stream, too"));
+    }
+    Ok(())
 }

@@ -28,7 +28,7 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct DescribedQueue {
     /// The queue.
     pub queue: Arc<Queue>,
-    /// The names of its members, each once.
+    /// The names of its workers, each once.
     pub workers: Vec<String>,
     /// By stream name.
     pub partitions: Vec<QueuePartition>,
@@ -41,11 +41,11 @@ pub struct DescribedQueue {
 pub struct QueuePartition {
     /// The stream.
     pub stream: StreamName,
-    /// The state. It counts the messages as missed that retention has removed before they were given.
+    /// The state. It counts the messages as missed that retention has removed before they were delivered.
     pub progress: Progress,
-    /// The offsets that were never given. `None` if the leader has not answered.
+    /// The offsets that were never delivered. `None` if the leader has not answered.
     pub backlog: Option<u64>,
-    /// For how long the oldest open message has been open.
+    /// For how long the oldest pending message has been pending.
     pub pending_for: Duration,
 }
 
@@ -58,28 +58,34 @@ impl QueueCalls<'_> {
     /// When its states cannot be read.
     pub async fn describe(self, _request: &Authorized<()>, queue: Arc<Queue>) -> Result<DescribedQueue, QueueError> {
         let partitions = self.partitions_of(&queue);
-        let (stored, led, logs) = tokio::join!(
+        let (stored, answers, logs) = tokio::join!(
             self.ask_store(queue.id, StoreAction::Describe, Vec::new()),
             self.ask_leaders(&queue),
             self.logs_of(partitions.iter())
         );
         let mut states = by_id(stored?.progress);
-        let (mut workers, mut troubles) = (BTreeSet::new(), BTreeSet::new());
-        for answer in led {
+        let mut workers = BTreeSet::new();
+        let mut troubles = BTreeSet::new();
+        for answer in answers {
             let LeaderProgress { partitions, workers: names, trouble } = answer.unwrap_or_else(|error| {
                 LeaderProgress { trouble: Some(error.to_string()), ..LeaderProgress::default() }
             });
-            let is_newest =
-                |it: &Progress| states.get(&it.head.id).is_none_or(|stored| stored.head.term <= it.head.term);
+            // A deposed leader may still answer with the state of an earlier load.
+            let is_newest = |loaded: &Progress| {
+                states.get(&loaded.head.id).is_none_or(|stored| stored.head.term <= loaded.head.term)
+            };
             let newest = Vec::from_iter(partitions.into_iter().filter(is_newest));
             states.extend(by_id(newest));
-            workers.extend(names.into_iter().filter(|_| !queue.settings().reports));
+            // The only worker of a queue with reports is the server itself.
+            if !queue.settings().reports {
+                workers.extend(names);
+            }
             troubles.extend(trouble);
         }
         troubles.extend(self.owner_trouble(&queue).await);
         let gone = queue.streams.keys().filter(|name| self.broker.agreed(name.as_str()).is_none());
         troubles.extend(gone.map(|name| format!("the stream `{name}` does not exist")));
-        let partitions = partitions.iter().map(|queued| self.partition(queued, &mut states, &logs)).collect();
+        let partitions = partitions.iter().map(|input| self.partition(input, &mut states, &logs)).collect();
         Ok(DescribedQueue {
             queue,
             workers: workers.into_iter().collect(),
@@ -102,14 +108,17 @@ impl QueueCalls<'_> {
     }
 
     pub(crate) fn progress_here(self, AskProgress { queue, activates }: AskProgress) -> LeaderProgress {
-        if let Some(queue) = self.with_id(queue).filter(|_| activates && self.check_running().is_ok()) {
+        if activates
+            && self.check_running().is_ok()
+            && let Some(queue) = self.with_id(queue)
+        {
             self.activate(&queue);
         }
-        let Some(led) = self.node.queues.get(queue) else { return LeaderProgress::default() };
-        led.change(|it| LeaderProgress {
-            partitions: it.dispatcher.progress(),
-            workers: it.dispatcher.worker_names().map(str::to_owned).collect(),
-            trouble: it
+        let Some(active) = self.node.queues.get(queue) else { return LeaderProgress::default() };
+        active.change(|inner| LeaderProgress {
+            partitions: inner.dispatcher.progress(),
+            workers: inner.dispatcher.worker_names().map(str::to_owned).collect(),
+            trouble: inner
                 .troubles
                 .values()
                 .map(|trouble| trouble.text.clone())
@@ -118,17 +127,18 @@ impl QueueCalls<'_> {
     }
 
     async fn logs_of(self, partitions: impl Iterator<Item = &InputPartition>) -> Logs {
-        let partitions = partitions.map(|it| (it.id.stream_partition.stream, it.id.stream_partition.partition));
+        let partitions =
+            partitions.map(|input| (input.id.stream_partition.stream, input.id.stream_partition.partition));
         self.node.ask_committed(partitions.collect()).await.into_iter().collect()
     }
 
     fn partition(
         self,
-        queued: &InputPartition,
+        input: &InputPartition,
         states: &mut BTreeMap<StateId, Progress>,
         logs: &Logs,
     ) -> QueuePartition {
-        let InputPartition { id, stream, start, .. } = queued;
+        let InputPartition { id, stream, start, .. } = input;
         let mut progress =
             states.remove(id).unwrap_or_else(|| Progress::of(Head::new(*id, LeaderEpoch::default(), *start)));
         let log = logs.get(&(id.stream_partition.stream, id.stream_partition.partition));
@@ -136,6 +146,7 @@ impl QueueCalls<'_> {
             progress.head.totals.missed += log.start.since(progress.head.next_offset);
             progress.oldest = progress.oldest.max(log.start);
         }
+
         let now = kafka_time(self.node.replicas.clock.now());
         let pending_for =
             progress.pending_since.and_then(|since| u64::try_from(now.saturating_sub(since)).ok()).unwrap_or(0);
@@ -151,10 +162,11 @@ impl QueueCalls<'_> {
         }
     }
 
-    /// Measures the queues whose states are kept here, for the next scrape. So queues without members count too.
+    /// Measures the queues whose states are kept here, for the next scrape. So queues without workers count too.
     pub async fn measure(self) {
-        let (stores, mut queues, mut states) =
-            (BTreeSet::from_iter(self.local_store_partitions()), self.all(), BTreeMap::new());
+        let stores = BTreeSet::from_iter(self.local_store_partitions());
+        let mut queues = self.all();
+        let mut states = BTreeMap::new();
         let mut read = BTreeSet::new();
         let reading = async {
             for partition in stores {
@@ -171,26 +183,27 @@ impl QueueCalls<'_> {
         let _ = timeout(SCRAPE_TIMEOUT, reading).await;
         queues.retain(|queue| read.contains(&store_partition_of(queue.id)));
         let partitions = Vec::from_iter(queues.iter().map(|queue| self.partitions_of(queue)));
-        let (logs, mut loads) = (self.logs_of(partitions.iter().flatten()).await, Vec::new());
+        let logs = self.logs_of(partitions.iter().flatten()).await;
+        let mut measured = Vec::new();
         let deadline = Instant::now() + SCRAPE_TIMEOUT;
         for (queue, partitions) in queues.iter().zip(&partitions) {
             // An owner may have to be looked up in a store that does not answer.
             let is_blocked = timeout_at(deadline, self.owner_trouble(queue)).await.ok().map(|it| it.is_some());
             for own in partitions.chunk_by(|one, next| one.stream.id == next.stream.id) {
-                let mut load = QueueMetrics::new(queue.name.clone(), own[0].stream.name.clone());
+                let mut sums = QueueMetrics::new(queue.name.clone(), own[0].stream.name.clone());
                 for QueuePartition { progress, backlog, pending_for, .. } in
-                    own.iter().map(|it| self.partition(it, &mut states, &logs))
+                    own.iter().map(|input| self.partition(input, &mut states, &logs))
                 {
-                    load.backlog = load.backlog.zip(backlog).map(|(sum, backlog)| sum + backlog);
-                    (load.pending, load.dead_lettering) =
-                        (load.pending + progress.pending_count(), load.dead_lettering + progress.dead_lettering);
-                    (load.pending_for, load.totals) =
-                        (load.pending_for.max(pending_for), load.totals.plus(progress.head.totals));
+                    sums.backlog = sums.backlog.zip(backlog).map(|(sum, backlog)| sum + backlog);
+                    sums.pending += progress.pending_count();
+                    sums.dead_lettering += progress.dead_lettering;
+                    sums.pending_for = sums.pending_for.max(pending_for);
+                    sums.totals = sums.totals.plus(progress.head.totals);
                 }
-                loads.push(QueueMetrics { is_blocked, ..load });
+                measured.push(QueueMetrics { is_blocked, ..sums });
             }
         }
-        *self.node.queues.measured.lock() = loads.into();
+        *self.node.queues.measured.lock() = measured.into();
     }
 }
 

@@ -79,7 +79,8 @@ impl QueueCalls<'_> {
     /// Lets the server read one message of `source` for a copy. The wait for the owner's quotas comes before the read,
     /// so a copy that waits takes no memory.
     pub(super) async fn admit_copy(self, queue: &Queue, source: &str) -> Result<OnBehalf, String> {
-        let on_behalf = self.on_behalf_of(queue.owner().filter(|_| self.checks_owners())).await?;
+        let owner = if self.checks_owners() { queue.owner() } else { None };
+        let on_behalf = self.on_behalf_of(owner).await?;
         if let Some(user) = &on_behalf.0 {
             user.wait_for_quotas().await;
         }
@@ -96,7 +97,10 @@ impl QueueCalls<'_> {
         let mut rights = rights_for_copies(queue);
         // A share group keeps the names of deleted topics.
         rights.retain(|right| right.action == Action::Publish || self.broker.agreed(&right.stream).is_some());
-        let on_behalf = self.on_behalf_of(queue.owner().filter(|_| !rights.is_empty())).await?;
+        if rights.is_empty() {
+            return Ok(());
+        }
+        let on_behalf = self.on_behalf_of(queue.owner()).await?;
         rights.iter().try_for_each(|right| on_behalf.check(right.action, &right.stream))
     }
 

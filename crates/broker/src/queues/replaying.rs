@@ -1,4 +1,4 @@
-//! Lists the dead letters of a queue, and replays them. A replay opens the originals again in this queue only, so other
+//! Lists the dead letters of a queue, and replays them. A replay redelivers the originals in this queue only, so other
 //! queues and subscribers see nothing. Each call reads a bounded part of the dead letter stream.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ pub struct ReadDeadLetters {
     pub from: DeadLetterCursor,
 }
 
-/// Give the messages of those letters to their queue again.
+/// Redeliver the messages of dead letters in their queue.
 #[derive(Clone, Debug)]
 pub struct Replay {
     /// The letters.
@@ -61,14 +61,15 @@ pub struct DeadLetterFilter {
     pub with_replayed: bool,
 }
 
-/// A place in the dead letter stream.
+/// A position in the dead letter stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeadLetterCursor {
     /// The partition.
     pub partition: PartitionId,
     /// The offset.
     pub offset: Offset,
-    /// The end of the partition when the calls reached it. So a replay ends while its messages die again.
+    /// The end of the partition when the calls reached it. So a replay ends even if its messages keep failing and add
+    /// new letters.
     pub end: Option<Offset>,
 }
 
@@ -90,12 +91,20 @@ pub struct StoredDeadLetter {
 pub struct DeadLetters {
     /// The letters that count. After a replay: those whose original is gone, and that were not published.
     pub letters: Vec<StoredDeadLetter>,
-    /// How many were given to the queue again.
+    /// How many the queue will redeliver.
     pub replayed_count: u64,
     /// How many were published again.
     pub published_count: u64,
     /// `None` at the end.
     pub next: Option<DeadLetterCursor>,
+}
+
+/// Why dead letters are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScanPurpose {
+    List,
+    /// It claims the state of replays, so that an earlier replay that still runs cannot overwrite it.
+    Replay,
 }
 
 /// One read of the dead letter stream.
@@ -113,13 +122,13 @@ impl QueueCalls<'_> {
     /// # Errors
     /// When the queue has no dead letter stream, or that cannot be read.
     pub async fn dead_letters(self, request: Authorized<ReadDeadLetters>) -> Result<DeadLetters, QueueError> {
-        Ok(self.scan(request.request(), StoreAction::Read).await?.found)
+        Ok(self.scan(request.request(), ScanPurpose::List).await?.found)
     }
 
     /// Replays dead letters for a client. A call that fails can be repeated.
     ///
     /// # Errors
-    /// As for [`Self::dead_letters`], and when a partition has no room for more open messages.
+    /// As for [`Self::dead_letters`], and when a partition has no room for more pending messages.
     pub async fn replay(
         self,
         request: Authorized<Replay>,
@@ -127,45 +136,33 @@ impl QueueCalls<'_> {
     ) -> Result<DeadLetters, QueueError> {
         let on_behalf = OnBehalf(Some(client));
         let Replay { letters: request, publishes } = request.into_request();
-        let Scan { mut replays, span, mut waiting, mut found } = self.scan(&request, StoreAction::Load).await?;
-        let (queue, letters) = (&*request.queue, std::mem::take(&mut found.letters));
+        let Scan { mut replays, span, mut waiting, mut found } = self.scan(&request, ScanPurpose::Replay).await?;
+        let queue = &*request.queue;
+        let letters = std::mem::take(&mut found.letters);
         let gone = if queue.settings().reports {
             self.retry(&on_behalf, queue, &letters).await?
         } else {
             self.redeliver(queue, &letters).await?
         };
+
         // A queue with reports needs no originals, so it leaves a letter for other reasons than a lost one.
         let publishes = publishes && !queue.settings().reports;
         let mut copies = Vec::new();
         for letter in letters {
-            let (offset, origin) = (letter.record.offset, &letter.letter.origin);
-            let may_publish = publishes && letter.letter.has_body && named_streams(queue).any(|it| it == origin.stream);
-            match self.node.replicas.streams.get(&origin.stream).filter(|_| may_publish) {
-                _ if !gone.contains(&offset) => found.replayed_count += 1,
-                Some(stream) => {
-                    let partition = Some(origin.partition).filter(|partition| stream.partition(*partition).is_some());
-                    let copy = copy_for_replay(&letter.record, &self.copy_id(queue, &letter));
-                    // Any publisher of the dead letter stream can write a letter, so one that returns is checked.
-                    let destination =
-                        Destination { stream: &origin.stream, partition, schemas: SchemaValidation::Checked };
-                    match self.publish_copy(&on_behalf, destination, copy).await {
-                        Ok(copy) => copies.push(copy),
-                        // It stays, and must not hold up the others.
-                        Err(CopyError::SchemaMismatch(_)) => {
-                            found.letters.push(letter);
-                            continue;
-                        }
-                        Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
-                    }
-                    found.published_count += 1;
-                }
-                None => {
-                    found.letters.push(letter);
-                    continue;
-                }
+            let offset = letter.record.offset;
+            if !gone.contains(&offset) {
+                found.replayed_count += 1;
+                waiting.remove(&offset);
+            } else if publishes && let Some(copy) = self.republish(&on_behalf, queue, &letter).await? {
+                copies.push(copy);
+                found.published_count += 1;
+                waiting.remove(&offset);
+            } else {
+                found.letters.push(letter);
             }
-            waiting.remove(&offset);
         }
+
+        // The letters are marked as replayed last. After a failure before that they still wait, and none is lost.
         try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
         replays.set_waiting(&span, &waiting);
         let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
@@ -176,33 +173,66 @@ impl QueueCalls<'_> {
         }
     }
 
-    /// A repeated call gives the same id. A letter that is replayed on purpose once more gets another one.
+    /// Publishes the message in a letter to the stream of its original. `None` if this letter cannot be published.
+    async fn republish(
+        self,
+        on_behalf: &OnBehalf,
+        queue: &Queue,
+        stored: &StoredDeadLetter,
+    ) -> Result<Option<PendingCopy>, QueueError> {
+        // Any publisher of the dead letter stream can write a letter. So it may only go to a stream of the queue, for
+        // which the client's right was checked, and it has to fit the schema there.
+        let origin = &stored.letter.origin;
+        if !stored.letter.has_body || !named_streams(queue).any(|name| name == origin.stream) {
+            return Ok(None);
+        }
+
+        let Some(stream) = self.node.replicas.streams.get(&origin.stream) else { return Ok(None) };
+
+        let partition = stream.partition(origin.partition).map(|_| origin.partition);
+        let destination = Destination { stream: &origin.stream, partition, schemas: SchemaValidation::Checked };
+        let copy = copy_for_replay(&stored.record, &self.copy_id(queue, stored));
+        match self.publish_copy(on_behalf, destination, copy).await {
+            Ok(copy) => Ok(Some(copy)),
+            // This letter keeps waiting, and must not hold up the others.
+            Err(CopyError::SchemaMismatch(_)) => Ok(None),
+            Err(CopyError::Refused(reason)) => Err(QueueError::Unavailable(reason)),
+        }
+    }
+
+    /// A repeated call makes the same id, so the copy is stored once. A letter that is replayed on purpose once more
+    /// gets another one.
     fn copy_id(self, queue: &Queue, StoredDeadLetter { route, record, is_replayed, .. }: &StoredDeadLetter) -> String {
         let time = if *is_replayed { self.node.replicas.clock.now() } else { record.time };
         format!("{}.replay.{}.{}.{}", queue.id, route.partition, record.offset, time.as_nanos())
     }
 
-    /// Opens the originals. Returns the offsets of the letters whose original is gone.
+    /// Has the leaders redeliver the originals. Returns the offsets of the letters whose original is gone.
     async fn redeliver(self, queue: &Queue, letters: &[StoredDeadLetter]) -> Result<BTreeSet<Offset>, QueueError> {
-        let (mut gone, mut by_place) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut gone = BTreeSet::new();
+        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
         for StoredDeadLetter { record, letter: DeadLetter { origin, .. }, .. } in letters {
             let stream =
                 self.node.replicas.streams.get(&origin.stream).filter(|it| queue.streams.contains_key(&it.name));
             match stream.filter(|stream| stream.partition(origin.partition).is_some()) {
                 Some(stream) => {
-                    let own =
-                        by_place.entry(StreamPartition { stream: stream.id, partition: origin.partition }).or_default();
+                    let own = by_partition
+                        .entry(StreamPartition { stream: stream.id, partition: origin.partition })
+                        .or_default();
                     own.push((record.offset, OriginalMessage { offset: origin.offset, time: origin.time }));
                 }
-                None => drop(gone.insert(record.offset)),
+                None => {
+                    gone.insert(record.offset);
+                }
             }
         }
+
         let redeliver = |(stream_partition, own): (StreamPartition, Vec<(Offset, OriginalMessage)>)| async move {
             let change = PartitionChange::Redeliver(own.iter().map(|(_, original)| *original).collect());
             let missing = BTreeSet::from_iter(self.change_partition(queue, stream_partition, change).await?.gone);
             Ok::<_, QueueError>(own.into_iter().filter(move |(_, it)| missing.contains(it)).map(|(letter, _)| letter))
         };
-        gone.extend(try_join_all(by_place.into_iter().map(redeliver)).await?.into_iter().flatten());
+        gone.extend(try_join_all(by_partition.into_iter().map(redeliver)).await?.into_iter().flatten());
         Ok(gone)
     }
 
@@ -214,7 +244,8 @@ impl QueueCalls<'_> {
         queue: &Queue,
         letters: &[StoredDeadLetter],
     ) -> Result<BTreeSet<Offset>, QueueError> {
-        let (target, mut copies) = (retry_stream(queue.name.as_str()), Vec::new());
+        let target = retry_stream(queue.name.as_str());
+        let mut copies = Vec::new();
         let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
         let mut left = BTreeSet::from_iter(wrong.iter().map(|found| found.record.offset));
         for found in right {
@@ -222,7 +253,9 @@ impl QueueCalls<'_> {
                 .copy_of(&found.record, &self.copy_id(queue, found));
             match self.copy_to(on_behalf, queue, &target, copy).await {
                 Ok(copy) => copies.push(copy),
-                Err(CopyError::SchemaMismatch(_)) => drop(left.insert(found.record.offset)),
+                Err(CopyError::SchemaMismatch(_)) => {
+                    left.insert(found.record.offset);
+                }
                 Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
             }
         }
@@ -233,7 +266,7 @@ impl QueueCalls<'_> {
     async fn scan(
         self,
         ReadDeadLetters { queue, filter, from }: &ReadDeadLetters,
-        action: StoreAction,
+        purpose: ScanPurpose,
     ) -> Result<Scan, QueueError> {
         let no_target = || QueueError::Invalid("the queue drops failed messages: set `dead-letter`".to_owned());
         let target = queue.settings().dead_letter.as_ref().ok_or_else(no_target)?;
@@ -242,21 +275,31 @@ impl QueueCalls<'_> {
         let partition =
             stream.partition(from.partition).ok_or_else(|| QueueError::Invalid("`from` is no partition".to_owned()))?;
         let replays =
-            self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, action).await?;
+            self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, purpose).await?;
         let mut start = from.offset.max(filter.offset.unwrap_or_default());
-        // A replay notes each letter that it passes.
-        start = if action == StoreAction::Load { start.min(replays.next_offset()) } else { start };
-        start = if filter.with_replayed { start } else { replays.next_waiting(start) };
+
+        // A replay must not jump ahead. The letters before `next_offset` that it has not noted as waiting would count
+        // as replayed.
+        if purpose == ScanPurpose::Replay {
+            start = start.min(replays.next_offset());
+        }
+        if !filter.with_replayed {
+            start = replays.next_waiting(start);
+        }
+
         let is_wanted = filter.partition.is_none_or(|wanted| wanted == from.partition.to_wire());
         let Fetched { records, next, high_watermark, .. } =
             if is_wanted { self.read_letters(&stream, partition, start).await? } else { Fetched::default() };
         let end = from.end.unwrap_or(high_watermark).min(filter.offset.map_or(Offset::MAX, Offset::next));
         let span = start..next.min(end).max(start);
-        let (mut waiting, mut found) = (BTreeSet::new(), DeadLetters::default());
+        let mut waiting = BTreeSet::new();
+        let mut found = DeadLetters::default();
         for record in records.into_iter().filter(|record| span.contains(&record.offset)) {
             let Some(letter) = DeadLetter::of(&record).filter(|it| it.queue == queue.name.as_str()) else { continue };
             let is_replayed = replays.next_waiting(record.offset) != record.offset;
-            waiting.extend((!is_replayed).then_some(record.offset));
+            if !is_replayed {
+                waiting.insert(record.offset);
+            }
             if filter.passes(&record, &letter) && (filter.with_replayed || !is_replayed) {
                 found.letters.push(StoredDeadLetter {
                     route: Arc::clone(partition.route()),
@@ -266,10 +309,12 @@ impl QueueCalls<'_> {
                 });
             }
         }
+
         let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
-        found.next = match span.end < end.min(high_watermark) {
-            true => Some(DeadLetterCursor { offset: span.end, end: Some(end), ..*from }),
-            false => later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() }),
+        found.next = if span.end < end.min(high_watermark) {
+            Some(DeadLetterCursor { offset: span.end, end: Some(end), ..*from })
+        } else {
+            later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() })
         };
         Ok(Scan { replays, span, waiting, found })
     }
@@ -278,12 +323,16 @@ impl QueueCalls<'_> {
         self,
         queue: &Queue,
         stream_partition: StreamPartition,
-        action: StoreAction,
+        purpose: ScanPurpose,
     ) -> Result<ReplayState, QueueError> {
         let id = StateId { queue: queue.id, generation: StateId::REPLAYS, stream_partition };
         let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
+        let action = match purpose {
+            ScanPurpose::List => StoreAction::Read,
+            ScanPurpose::Replay => StoreAction::Load,
+        };
         let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;
-        if answer.is_full && action == StoreAction::Load {
+        if answer.is_full && purpose == ScanPurpose::Replay {
             return Err(QueueError::Full("the memory for queues is full: see `limits.queues.bytes`".to_owned()));
         }
         Ok(ReplayState::new(answer.states.pop().unwrap_or(new)))
@@ -296,16 +345,18 @@ impl QueueCalls<'_> {
         start: Offset,
     ) -> Result<Fetched, QueueError> {
         let fetch = async |goal| {
-            let (partition, start) =
-                (partition.route().partition, StartPosition::Offset(liftbridge_commitlog::kafka_offset(start)));
-            let (name, isolation) = (stream.name.clone(), Isolation::ReadCommitted);
+            let partition = partition.route().partition;
+            let start = StartPosition::Offset(liftbridge_commitlog::kafka_offset(start));
+            let name = stream.name.clone();
+            let isolation = Isolation::ReadCommitted;
             let fetch = Fetch { stream: name, stream_id: stream.id, partition, start, isolation, goal };
             let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
             fetched.map_err(|error| QueueError::unavailable(format_args!("`{}` cannot be read: {error}", stream.name)))
         };
         let fetched = fetch(FetchGoal::Records).await?;
         if fetched.is_damaged {
-            let (start, end) = (fetched.start, fetched.next);
+            let start = fetched.start;
+            let end = fetched.next;
             let text =
                 format!("offsets {start} to {end} of `{}` are damaged: repair or truncate the stream", stream.name);
             return Err(QueueError::Unavailable(text));

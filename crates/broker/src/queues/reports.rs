@@ -1,4 +1,4 @@
-//! Retries for ordinary subscribers. They publish a report about each failure. The server is the only member of a queue
+//! Retries for ordinary subscribers. They publish a report about each failure. The server is the only worker of a queue
 //! on those reports: it lets a report wait, copies the reported message, and acknowledges the report.
 
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::StartPosition;
 use liftbridge_queues::{
-    Assignment, DeadLetter, Delivery, Origin, Reason, Report, RetryHeaders, Settlement, TakeLimits, Verdict,
+    Assignment, DeadLetter, Delivery, Origin, Reason, Report, RetryHeaders, Settlement, Suspects, TakeLimits, Verdict,
     retry_delay, retry_stream,
 };
 use liftbridge_types::{Offset, PartitionId};
@@ -68,19 +68,25 @@ impl HandledReport {
 }
 
 impl QueueCalls<'_> {
-    pub(super) async fn handle_reports(self, led: &Arc<ActiveQueue>) -> Infallible {
-        if !led.change(|it| it.queue.settings().reports) {
+    pub(super) async fn handle_reports(self, active: &Arc<ActiveQueue>) -> Infallible {
+        if !active.change(|inner| inner.queue.settings().reports) {
             return std::future::pending().await;
         }
-        let member = QueueWorker::new(Arc::clone(led), "the server".to_owned(), Assignment::StreamsAt(u64::MAX), true);
-        // This member ends only with the task.
-        while let Ok(deliveries) = member.take(TAKE_LIMITS, FAILURE_PAUSE * 2).await {
+        let worker = QueueWorker::new(
+            Arc::clone(active),
+            "the server".to_owned(),
+            Assignment::StreamsAt(u64::MAX),
+            Suspects::Accepted,
+        );
+
+        // This worker ends only with the task.
+        while let Ok(deliveries) = worker.take(TAKE_LIMITS, FAILURE_PAUSE * 2).await {
             let mut troubles = Vec::new();
             let mut settling = FuturesOrdered::new();
             for delivery in &deliveries {
                 for report in delivery.batch.records().flatten() {
                     // One at a time, so that each copy waits for the quota that the one before it has used.
-                    let queue = member.queue();
+                    let queue = worker.queue();
                     let mut handling = pin!(self.handle(&queue, &report));
                     let handled = loop {
                         tokio::select! {
@@ -89,19 +95,20 @@ impl QueueCalls<'_> {
                             handled = &mut handling, if settling.len() < AT_ONCE => break handled,
                         }
                     };
-                    settling.push_back(Self::settle_report(led, delivery, report.offset, handled));
+                    settling.push_back(Self::settle_report(active, delivery, report.offset, handled));
                     tokio::task::consume_budget().await;
                 }
             }
             troubles.extend(settling.collect::<Vec<_>>().await);
-            led.change(|it| it.set_trouble(QueueTask::Reports, troubles.into_iter().flatten().next()));
+            active.change(|inner| inner.set_trouble(QueueTask::Reports, troubles.into_iter().flatten().next()));
         }
         std::future::pending().await
     }
 
-    /// Returns a trouble for operators.
+    /// Settles a report. It is acked only after its copy is committed, so a crash cannot lose the retry. Returns the
+    /// reason if the report is blocked.
     async fn settle_report(
-        led: &ActiveQueue,
+        active: &ActiveQueue,
         delivery: &Delivery,
         offset: Offset,
         handled: Result<HandledReport, ReportError>,
@@ -116,34 +123,41 @@ impl QueueCalls<'_> {
         };
         let stream_partition = delivery.stream_partition;
         let offsets = offset..offset.next();
-        led.change(|it| {
-            let counts = it
-                .dispatcher
-                .settle(&Settlement { stream_partition, offsets, serial: delivery.serial, verdict })
-                .expired
-                .is_empty();
-            if let Some(Some(reason)) = handled.as_ref().ok().filter(|_| counts) {
-                it.dispatcher.count_final_failure(stream_partition, *reason);
+        active.change(|inner| {
+            let settlement = Settlement { stream_partition, offsets, serial: delivery.serial, verdict };
+            let applied = inner.dispatcher.settle(&settlement);
+            // A report whose ticket has expired is handled again, and is counted then.
+            if applied.expired.is_empty()
+                && let Ok(Some(reason)) = &handled
+            {
+                inner.dispatcher.count_final_failure(stream_partition, *reason);
             }
         });
         if let Err(ReportError::Blocked(trouble)) = handled { Some(trouble) } else { None }
     }
 
+    /// Copies the reported message to the retry stream, or to the dead letter stream after its last attempt.
     async fn handle(self, queue: &Queue, record: &Record) -> Result<HandledReport, ReportError> {
-        let (report, settings) = (Report::parse(&record.value).map_err(ReportError::Invalid)?, queue.settings());
-        let (retries, age) = (retry_stream(queue.name.as_str()), self.node.replicas.clock.now().since(record.time));
+        let report = Report::parse(&record.value).map_err(ReportError::Invalid)?;
+        let settings = queue.settings();
+        let retries = retry_stream(queue.name.as_str());
+        let age = self.node.replicas.clock.now().since(record.time);
+
+        // Without this check, a report could make the server copy from any stream that the owner may read.
         if !named_streams(queue).any(|stream| stream == report.stream) && report.stream != retries {
             let shown = report.stream[..report.stream.floor_char_boundary(200)].escape_debug();
             return Err(ReportError::Invalid(format!("`{shown}` is no stream of the queue")));
         }
+
         let on_behalf = self.admit_copy(queue, &report.stream).await.map_err(ReportError::Blocked)?;
         let (reported, message) = self.reported(queue, &report, age).await?;
-        // Two reports about one message give one copy. After a loss, another message may have the same offset.
+        // Two reports about one message make one copy. After a loss, another message may have the same offset.
         let Origin { stream_id, partition, offset, time, .. } = &reported;
         let id = format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, time.as_nanos());
-        let RetryHeaders { origin, tries } = RetryHeaders::of(&message)
-            .filter(|_| report.stream == retries)
-            .unwrap_or(RetryHeaders { origin: reported, tries: 1 });
+
+        // These headers count only in the queue's own retry stream. Elsewhere, any publisher may have set them.
+        let headers = if report.stream == retries { RetryHeaders::of(&message) } else { None };
+        let RetryHeaders { origin, tries } = headers.unwrap_or(RetryHeaders { origin: reported, tries: 1 });
         if !report.is_final && tries < settings.tries {
             let delay = retry_delay(settings, tries, origin.offset);
             if age < delay {
@@ -155,6 +169,7 @@ impl QueueCalls<'_> {
                 final_failure: None,
             });
         }
+
         let reason = if report.is_final { Reason::Rejected } else { Reason::Tries };
         let Some(target) = &settings.dead_letter else {
             return Ok(HandledReport { copy: None, final_failure: Some(reason) });
@@ -165,7 +180,7 @@ impl QueueCalls<'_> {
         Ok(HandledReport { copy: Some(copy), final_failure: Some(reason) })
     }
 
-    /// The message that a report of this age names, and its place.
+    /// The message that a report of this age names, and its origin.
     async fn reported(self, queue: &Queue, report: &Report, age: Duration) -> Result<(Origin, Record), ReportError> {
         let Report { stream: name, partition, offset, .. } = report;
         let missing =
@@ -173,15 +188,18 @@ impl QueueCalls<'_> {
         let stream = self.node.replicas.streams.get(name).ok_or_else(missing)?;
         let partition =
             PartitionId::new(*partition).filter(|id| stream.partition(*id).is_some()).ok_or_else(missing)?;
-        let (start, offset) =
-            (StartPosition::Offset(i64::try_from(*offset).map_err(|_| missing())?), Offset::new(*offset));
-        let (stream_id, isolation) = (stream.id, isolation_of(queue));
+        let start = StartPosition::Offset(i64::try_from(*offset).map_err(|_| missing())?);
+        let offset = Offset::new(*offset);
+        let stream_id = stream.id;
+        let isolation = isolation_of(queue);
         let fetch =
             Fetch { stream: stream.name.clone(), stream_id, partition, start, isolation, goal: FetchGoal::Few(1) };
         let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
         let fetched = fetched.map_err(|error| ReportError::Blocked(format!("`{name}` cannot be read: {error}")))?;
         match fetched.records.into_iter().find(|record| record.offset == offset) {
-            Some(it) => Ok((Origin { stream: name.clone(), stream_id, partition, offset, time: it.time }, it)),
+            Some(record) => {
+                Ok((Origin { stream: name.clone(), stream_id, partition, offset, time: record.time }, record))
+            }
             None if fetched.is_damaged => Err(ReportError::Blocked(format!("offset {offset} of `{name}` is damaged"))),
             None if fetched.next > offset || offset >= fetched.high_watermark && age >= COMMIT_VISIBILITY_TIMEOUT => {
                 Err(missing())

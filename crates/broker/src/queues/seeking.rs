@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::worker::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
 use crate::errors::SeekError;
-use crate::queue_state::{PartitionReader, QueueInner, QueueTask};
+use crate::queue_state::{PartitionReader, QueueInner, QueueTask, Unreadable};
 use crate::read::{CurrentPositions, PartitionMove, SeekMode};
 use crate::streams::LocalStream;
 
@@ -52,7 +52,10 @@ pub enum SeekTo {
 impl SeekTo {
     /// The offsets to which these moves lead.
     pub fn offsets_of(moves: &[PartitionMove]) -> BTreeMap<StreamPartition, Offset> {
-        moves.iter().map(|it| (StreamPartition { stream: it.stream_id, partition: it.partition }, it.to)).collect()
+        moves
+            .iter()
+            .map(|planned| (StreamPartition { stream: planned.stream_id, partition: planned.partition }, planned.to))
+            .collect()
     }
 }
 
@@ -76,7 +79,10 @@ impl QueueCalls<'_> {
         let position = start.position_at(self.node.replicas.clock.now());
         let moves = self.plan_moves(stream, &partitions, position, SeekMode::Apply).await?;
         // A new queue gets the messages of open transactions, because they are committed after it was made.
-        Ok(moves.iter().map(|it| if position == LogPosition::End { it.log.visible_end } else { it.to }).collect())
+        Ok(moves
+            .iter()
+            .map(|planned| if position == LogPosition::End { planned.log.visible_end } else { planned.to })
+            .collect())
     }
 
     async fn plan_moves(
@@ -123,27 +129,29 @@ impl QueueCalls<'_> {
         let SeekQueue { queue, stream, partition, to } = request.into_request();
         super::worker::check_accepts_workers(&queue)?;
         let mut chosen = self.partitions_of(&queue);
-        chosen.retain(|it| stream.as_ref().is_none_or(|name| name == it.stream.name.as_str()));
-        chosen.retain(|it| partition.is_none_or(|number| number == it.id.stream_partition.partition.to_wire()));
+        chosen.retain(|input| stream.as_ref().is_none_or(|name| name == input.stream.name.as_str()));
+        chosen.retain(|input| partition.is_none_or(|number| number == input.id.stream_partition.partition.to_wire()));
         if chosen.is_empty() {
             return Err(QueueError::Invalid("the queue has no such stream or partition".to_owned()));
         }
+
         self.check_no_workers(&queue).await?;
         let offsets = match to {
             SeekTo::Offsets(offsets) => offsets,
             SeekTo::Position(position) => {
                 let mut moves = Vec::new();
                 for of_stream in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
-                    let partitions = of_stream.iter().map(|it| (it.id.stream_partition.partition, None)).collect();
+                    let partitions =
+                        of_stream.iter().map(|input| (input.id.stream_partition.partition, None)).collect();
                     moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, position, SeekMode::Apply).await?);
                 }
                 SeekTo::offsets_of(&moves)
             }
         };
         let mut changes = Vec::new();
-        for queued in &chosen {
-            if let Some(offset) = offsets.get(&queued.id.stream_partition) {
-                changes.push(self.change_partition(&queue, queued.id.stream_partition, PartitionChange::Seek(*offset)));
+        for input in &chosen {
+            if let Some(offset) = offsets.get(&input.id.stream_partition) {
+                changes.push(self.change_partition(&queue, input.id.stream_partition, PartitionChange::Seek(*offset)));
             }
         }
         stream::iter(changes).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await
@@ -152,12 +160,14 @@ impl QueueCalls<'_> {
     /// Asks the leaders.
     ///
     /// # Errors
-    /// When one of them has a member, or does not answer.
+    /// When one of them has a worker, or does not answer.
     pub async fn check_no_workers(self, queue: &Queue) -> Result<(), QueueError> {
-        let has_none = |answer: Result<liftbridge_queues::LeaderProgress, _>| {
-            answer?.workers.is_empty().then_some(()).ok_or(QueueError::HasWorkers)
-        };
-        self.ask_leaders(queue).await.into_iter().try_for_each(has_none)
+        for answer in self.ask_leaders(queue).await {
+            if !answer?.workers.is_empty() {
+                return Err(QueueError::HasWorkers);
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn change_partition(
@@ -171,16 +181,18 @@ impl QueueCalls<'_> {
     }
 
     pub(crate) async fn change_partition_here(self, call: ChangePartition) -> Result<PartitionChanged, QueueError> {
-        let (ChangePartition { queue, version, stream_partition, change }, end) =
-            (call, Instant::now() + LEADER_TIMEOUT);
-        let led = self.activate(&self.wait_for_version(queue, version).await?);
-        let loaded = |it: &QueueInner| {
-            it.reader(stream_partition)
-                .filter(|reader| it.reconciled_version >= version && reader.is_still_leader())
+        let ChangePartition { queue, version, stream_partition, change } = call;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let active = self.activate(&self.wait_for_version(queue, version).await?);
+        let loaded = |inner: &QueueInner| {
+            inner
+                .reader(stream_partition)
+                .filter(|reader| inner.reconciled_version >= version && reader.is_still_leader())
                 .cloned()
         };
-        let Some(reader) = led.wait_until(end, loaded).await else {
-            let trouble = led.change(|it| it.troubles.get(&QueueTask::Loading).map(|trouble| trouble.text.clone()));
+        let Some(reader) = active.wait_until(deadline, loaded).await else {
+            let trouble =
+                active.change(|inner| inner.troubles.get(&QueueTask::Loading).map(|trouble| trouble.text.clone()));
             return Err(QueueError::Unavailable(
                 trouble.unwrap_or_else(|| "the partition has another leader".to_owned()),
             ));
@@ -189,17 +201,20 @@ impl QueueCalls<'_> {
         let receipt = match change {
             PartitionChange::Seek(offset) => {
                 let status = reader.replica.status();
-                led.change(|it| {
-                    it.dispatcher.seek(stream_partition, offset.min(status.high_watermark).max(status.log_start))
+                active.change(|inner| {
+                    inner.dispatcher.seek(stream_partition, offset.min(status.high_watermark).max(status.log_start))
                 })?
             }
             PartitionChange::Redeliver(originals) => {
                 let offsets = existing_offsets(&reader, originals, &mut changed.gone).await?;
-                led.change(|it| it.dispatcher.redeliver(stream_partition, &offsets))?
+                active.change(|inner| inner.dispatcher.redeliver(stream_partition, &offsets))?
             }
         };
-        let is_saved = led.is_saved_by(Instant::now() + COMMIT_TIMEOUT, receipt).await;
-        is_saved.then_some(changed).ok_or_else(|| QueueError::unavailable("the change was not stored in time"))
+        let is_saved = active.is_saved_by(Instant::now() + COMMIT_TIMEOUT, receipt).await;
+        if !is_saved {
+            return Err(QueueError::unavailable("the change was not stored in time"));
+        }
+        Ok(changed)
     }
 }
 
@@ -209,14 +224,14 @@ async fn existing_offsets(
     mut originals: Vec<OriginalMessage>,
     gone: &mut Vec<OriginalMessage>,
 ) -> Result<Vec<Offset>, QueueError> {
-    let (mut offsets, mut buffer) = (Vec::new(), None);
+    let mut offsets = Vec::new();
+    let mut buffer = None;
     originals.sort();
     for original in originals {
         let record = reader.record(original.offset, &mut buffer).await;
-        let unreadable = |it: crate::queue_state::Unreadable| {
-            it.trouble.unwrap_or_else(|| "a message cannot be read now".to_owned())
-        };
+        let unreadable = |error: Unreadable| error.trouble.unwrap_or_else(|| "a message cannot be read now".to_owned());
         match record.map_err(unreadable).map_err(QueueError::Unavailable)? {
+            // With another time, it is another message that has reused the offset.
             Some(record) if record.time == original.time => offsets.push(original.offset),
             _ => gone.push(original),
         }

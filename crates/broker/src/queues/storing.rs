@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_coordinator::{CoordinatorError, Holdings, Shard};
 use liftbridge_queues::{
-    AskProgress, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall, store_partition_of,
+    AskProgress, IfMissing, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall,
+    store_partition_of,
 };
 use liftbridge_types::PartitionId;
 use tokio::task::JoinSet;
@@ -21,8 +22,17 @@ use crate::streams::{QUEUES, definition_of};
 const TICK: Duration = Duration::from_millis(500);
 /// The ticks between two looks for dead letters that wait, and for the states of deleted queues and streams.
 const SWEEP_TICKS: u64 = 4;
-/// With less room than this, the queues of an owner open no more messages.
+/// With less room than this, the queues of an owner deliver no new messages.
 const FREE_BYTES_MIN: u64 = 1024;
+
+/// What a sweep of a store looks for.
+#[derive(Clone, Copy)]
+enum Sweep {
+    /// Only messages that wait for their dead letters.
+    DeadLetters,
+    /// Also the states of deleted queues and streams.
+    Full,
+}
 
 fn unavailable(error: CoordinatorError) -> QueueError {
     QueueError::unavailable(format_args!("`{}` is not available: {error}", QUEUES.name))
@@ -66,15 +76,23 @@ impl QueueCalls<'_> {
     ) -> Result<StoreAnswer, QueueError> {
         let owner = self.wait_for_version(queue, queue).await?.creator.clone();
         let is_full = self.node.queues.memory.room(owner.as_ref()) < FREE_BYTES_MIN;
+
+        // A full store creates no state. It still takes all writes, because acks are what frees its memory.
+        let if_missing = if is_full { IfMissing::Skip } else { IfMissing::Create };
         let answer = |store: &mut Store| {
             let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };
-            answer.states.extend(states.iter().filter(|it| it.head.id.queue == queue).filter_map(
-                |state| match action {
-                    StoreAction::Load => store.load(state.head, owner.as_ref(), !is_full),
-                    StoreAction::Save => store.save(state).then(|| State { head: state.head, pages: Vec::new() }),
-                    StoreAction::Read | StoreAction::Describe => store.read(state.head.id),
-                },
-            ));
+            for state in states.iter().filter(|state| state.head.id.queue == queue) {
+                match action {
+                    StoreAction::Load => answer.states.extend(store.load(state.head, owner.as_ref(), if_missing)),
+                    StoreAction::Save => {
+                        let is_saved = store.save(state);
+                        if is_saved {
+                            answer.states.push(State { head: state.head, pages: Vec::new() });
+                        }
+                    }
+                    StoreAction::Read | StoreAction::Describe => answer.states.extend(store.read(state.head.id)),
+                }
+            }
             if action == StoreAction::Describe {
                 answer.progress = store.progress(queue);
             }
@@ -95,17 +113,23 @@ impl QueueCalls<'_> {
         (0..QUEUES.partitions).filter_map(PartitionId::new).filter(is_led)
     }
 
-    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait.
-    async fn sweep(self, partition: PartitionId, has_changed: bool) -> Result<(), QueueError> {
+    /// Deletes the states of a store that belong to nothing. Has the leaders load those in which dead letters wait:
+    /// after a change of leader, a queue without workers would otherwise never publish them.
+    async fn sweep(self, partition: PartitionId, sweep: Sweep) -> Result<(), QueueError> {
         let store = self.store(partition).await?;
         let look = |store: &mut Store| {
-            (Vec::from_iter(store.ids().filter(|_| has_changed)), Vec::from_iter(store.with_dead_lettering()))
+            let ids = match sweep {
+                Sweep::Full => Vec::from_iter(store.ids()),
+                Sweep::DeadLetters => Vec::new(),
+            };
+            (ids, Vec::from_iter(store.with_dead_lettering()))
         };
         let ((mut ids, wanted), _) = store.apply(look).await.map_err(unavailable)?;
         ids.retain(|id| self.is_deleted(*id));
         if !ids.is_empty() {
             store.with(|store| ids.iter().for_each(|id| store.remove(*id))).await.map_err(unavailable)?;
         }
+
         let leaders = BTreeSet::from_iter(
             wanted.iter().filter_map(|id| Some((self.leader_of(id.stream_partition).ok()?, id.queue))),
         );
@@ -118,8 +142,10 @@ impl QueueCalls<'_> {
         Ok(())
     }
 
-    /// Each id is an index of the metadata log, so what is merely new here does not count.
+    /// Whether the queue or the stream of a state is gone, or the stream was taken out of the queue.
     fn is_deleted(self, StateId { queue, generation, stream_partition }: StateId) -> bool {
+        // Each id is an index of the metadata log. A server that has not applied that index yet would take a new queue
+        // for a deleted one, and delete its acks.
         if self.node.member.agreement.carried_out().get() < queue.max(generation).max(stream_partition.stream.get()) {
             return false;
         }
@@ -135,21 +161,20 @@ impl QueueCalls<'_> {
 /// Does what queues need without a request, until the node is dropped.
 pub(crate) async fn maintain_stores(node: Weak<Node>) {
     watch_tables(&node);
-    let (mut sweeping, mut swept) = (JoinSet::new(), BTreeMap::new());
+    let mut sweeping = JoinSet::new();
+    let mut swept = BTreeMap::new();
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
-        let (queues, mut stored) = (broker.queues(), Holdings::default());
-        broker
-            .node
-            .coordinators
-            .queues
-            .look(|store| store.holdings().clone())
-            .values()
-            .for_each(|it| stored.add_all(it));
+        let queues = broker.queues();
+        let mut stored = Holdings::default();
+        for holdings in broker.node.coordinators.queues.look(|store| store.holdings().clone()).values() {
+            stored.add_all(holdings);
+        }
         broker.node.queues.memory.note_stored(stored);
         if tick % SWEEP_TICKS != 0 || !broker.node.member.has_opened() {
             continue;
         }
+        // No worker ever joins a queue with reports, so nothing else would start its task.
         for queue in queues.all().iter().filter(|queue| queue.settings().reports) {
             if queues.leaders_of(queue).contains_key(&Some(broker.id().clone())) {
                 queues.activate(queue);
@@ -159,18 +184,23 @@ pub(crate) async fn maintain_stores(node: Weak<Node>) {
         while let Some(ended) = sweeping.try_join_next() {
             swept.extend(ended.ok().flatten());
         }
+        if !sweeping.is_empty() {
+            continue;
+        }
         let index = broker.node.member.agreement.carried_out();
-        for partition in queues.local_store_partitions().filter(|_| sweeping.is_empty()).collect::<Vec<_>>() {
-            let (broker, has_changed) = (broker.clone(), swept.get(&partition) != Some(&index));
-            sweeping.spawn(async move {
-                broker.queues().sweep(partition, has_changed).await.ok().map(|()| (partition, index))
-            });
+        for partition in queues.local_store_partitions() {
+            let broker = broker.clone();
+            let sweep = if swept.get(&partition) == Some(&index) { Sweep::DeadLetters } else { Sweep::Full };
+            sweeping
+                .spawn(async move { broker.queues().sweep(partition, sweep).await.ok().map(|()| (partition, index)) });
         }
     }
 }
 
 fn watch_tables(node: &Weak<Node>) {
-    let (Some(strong), [for_memory, for_names]) = (node.upgrade(), [(); 2].map(|()| Weak::clone(node))) else { return };
+    let Some(strong) = node.upgrade() else { return };
+    let for_memory = Weak::clone(node);
+    let for_names = Weak::clone(node);
     // This replaces the look of the coordinator, which knows only its own part.
     strong
         .shared_tables

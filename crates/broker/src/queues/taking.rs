@@ -1,4 +1,4 @@
-//! Takes and settles messages at any server, for members without a connection. Only the lock frees their messages.
+//! Takes and settles messages at any server, for workers without a connection. Only the lock frees their messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_partition::PartitionRoute;
 use liftbridge_queues::{
-    Assignment, Delivery, LeaveReason, QueueError, RangeResult, SettleTickets, Settlement, Take, TakeLimits, Ticket,
-    Verdict,
+    Assignment, Delivery, LeaveReason, QueueError, RangeResult, SettleTickets, Settlement, Suspects, Take, TakeLimits,
+    Ticket, Verdict,
 };
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
@@ -33,12 +33,12 @@ const ROUND: Duration = Duration::from_secs(1);
 /// The pause after a round in which no leader has answered.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
-/// A message for a member without a connection.
+/// A message for a worker without a connection.
 #[derive(Clone, Debug)]
 pub struct TakenMessage {
     /// What settles it.
     pub ticket: Ticket,
-    /// The number of this try, from 1.
+    /// The number of this attempt, from 1.
     pub tries: u16,
     /// Its partition.
     pub route: Arc<PartitionRoute>,
@@ -53,7 +53,7 @@ pub enum SettleResult {
     Ok,
     /// The ticket no longer counts.
     Expired,
-    /// It may or may not count. The member can send it again.
+    /// It may or may not count. The worker can send it again.
     Unavailable,
 }
 
@@ -75,43 +75,54 @@ impl QueueCalls<'_> {
     /// without any if the queue has changed: the caller has to check its client's rights again.
     ///
     /// # Errors
-    /// When no leader can give messages.
+    /// When no leader can deliver messages.
     pub async fn take(
         self,
         request: &Authorized<UseQueue>,
         limit: u32,
         wait: Duration,
     ) -> Result<Vec<TakenMessage>, QueueError> {
-        let (UseQueue(queue), end) = (request.request(), Instant::now() + wait.min(TAKE_WAIT_MAX));
+        let UseQueue(queue) = request.request();
+        let deadline = Instant::now() + wait.min(TAKE_WAIT_MAX);
         check_accepts_workers(queue)?;
-        let (owner, limit) = (request.owner().cloned(), limit.clamp(1, TAKE_MESSAGES_MAX).into());
-        let (bytes_max, wait) = (TAKE_BYTES_MAX, Duration::ZERO);
+        let owner = request.owner().cloned();
+        let limit = limit.clamp(1, TAKE_MESSAGES_MAX).into();
+        let bytes_max = TAKE_BYTES_MAX;
+        let wait = Duration::ZERO;
         let take = Take { queue: queue.id, version: queue.version, owner, limit, bytes_max, wait, holds_others: false };
         let mut gathered = UnsentDeliveries { broker: self.broker.clone(), queue: queue.id, deliveries: Vec::new() };
         loop {
-            let (all, round) = (self.leaders_of(queue), ROUND.min(end.saturating_duration_since(Instant::now())));
-            let (mut leaders, has_partitions) = (Vec::from_iter(all.keys().flatten().cloned()), !all.is_empty());
+            let all = self.leaders_of(queue);
+            let round = ROUND.min(deadline.saturating_duration_since(Instant::now()));
+            let mut leaders = Vec::from_iter(all.keys().flatten().cloned());
+            let has_partitions = !all.is_empty();
             let turn = self.node.queues.take_count.fetch_add(1, Ordering::Relaxed).checked_rem(leaders.len());
             leaders.rotate_left(turn.unwrap_or(0));
-            // A single leader can wait with the take itself. Several would give more than the limit.
+            // A single leader can wait with the take itself. Several would deliver more than the limit.
             let first_wait = if leaders.len() == 1 { round } else { Duration::ZERO };
             let asked =
                 self.ask_in_turn(&leaders, Take { wait: first_wait, ..take.clone() }, &mut gathered.deliveries).await;
             if !gathered.deliveries.is_empty() {
                 let messages = self.messages_of(queue.id, &gathered.deliveries)?;
+                // From here on the caller has the messages, so the guard must not release them.
                 gathered.deliveries.clear();
                 return Ok(messages);
             }
             self.check_running()?;
+            if self.with_id(queue.id).is_none_or(|present| present.version != queue.version) {
+                return Ok(Vec::new());
+            }
+            if Instant::now() >= deadline {
+                return match asked {
+                    Err(error) if has_partitions => Err(error),
+                    _ => Ok(Vec::new()),
+                };
+            }
             match asked {
-                _ if self.with_id(queue.id).is_none_or(|present| present.version != queue.version) => {
-                    return Ok(Vec::new());
-                }
-                Err(error) if has_partitions && Instant::now() >= end => return Err(error),
-                _ if Instant::now() >= end => return Ok(Vec::new()),
                 Err(_) => tokio::time::sleep(FAILURE_PAUSE.min(round)).await,
                 Ok(()) if leaders.len() == 1 => {}
                 Ok(()) => {
+                    // A limit of 0 locks nothing, so the calls that lose this race can be dropped.
                     let wait = |leader| Box::pin(self.take_at(leader, Take { limit: 0, wait: round, ..take.clone() }));
                     if select_ok(leaders.iter().map(wait)).await.is_err() {
                         tokio::time::sleep(FAILURE_PAUSE.min(round)).await;
@@ -134,8 +145,8 @@ impl QueueCalls<'_> {
             result = result.or(answer.as_ref().map(drop).map_err(Clone::clone));
             for delivery in answer.unwrap_or_default() {
                 take.limit = if delivery.is_suspect { 0 } else { take.limit.saturating_sub(delivery.count()) };
-                (take.bytes_max, take.holds_others) =
-                    (take.bytes_max.saturating_sub(delivery.uncompressed_bytes()), true);
+                take.bytes_max = take.bytes_max.saturating_sub(delivery.uncompressed_bytes());
+                take.holds_others = true;
                 deliveries.push(delivery);
             }
             if take.limit == 0 || take.bytes_max == 0 {
@@ -150,13 +161,15 @@ impl QueueCalls<'_> {
     }
 
     pub(crate) async fn take_here(self, take: Take) -> Result<Vec<Delivery>, QueueError> {
-        let (queue, owner) = (self.wait_for_version(take.queue, take.version).await?, take.owner.as_ref());
+        let queue = self.wait_for_version(take.queue, take.version).await?;
+        let owner = take.owner.as_ref();
         let name = owner.map_or_else(String::new, |owner| format!("{} (waits in a call)", owner.as_str()));
-        let member = self.join_as(&queue, owner, &name, Assignment::StreamsAt(take.version), !take.holds_others)?;
+        let suspects = if take.holds_others { Suspects::Refused } else { Suspects::Accepted };
+        let worker = self.join_as(&queue, owner, &name, Assignment::StreamsAt(take.version), suspects)?;
         let want = TakeLimits { count: take.limit, bytes: take.bytes_max, takes_whole_batches: false };
-        let deliveries = member.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
-        let trouble = member.load_trouble().filter(|_| deliveries.is_empty());
-        member.leave(LeaveReason::KeepsLocks);
+        let deliveries = worker.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
+        let trouble = if deliveries.is_empty() { worker.load_trouble() } else { None };
+        worker.leave(LeaveReason::KeepsLocks);
         trouble.map_or(Ok(deliveries), |trouble| Err(QueueError::Unavailable(trouble)))
     }
 
@@ -196,7 +209,7 @@ impl QueueCalls<'_> {
         Ok(self.settle_at_leaders(queue.id, settlements.collect()).await)
     }
 
-    /// Gives back messages of one take that do not reach their member. Their tries do not count.
+    /// Releases messages of one take that do not reach their worker. Their attempts do not count.
     pub fn release(self, messages: &[TakenMessage]) {
         if let Some(first) = messages.first() {
             let settlements = messages.iter().map(|message| Settlement::of(message.ticket, Verdict::Release));
@@ -212,8 +225,8 @@ impl QueueCalls<'_> {
     }
 
     async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<SettleResult> {
-        let (mut results, mut by_leader) =
-            (vec![SettleResult::Unavailable; settlements.len()], BTreeMap::<_, Vec<_>>::new());
+        let mut results = vec![SettleResult::Unavailable; settlements.len()];
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for (position, settlement) in settlements.into_iter().enumerate() {
             let Settlement { stream_partition, .. } = settlement;
             // The id of a stream is the index of its creation.
@@ -226,16 +239,19 @@ impl QueueCalls<'_> {
                 Err(_) => {}
             }
         }
+
         let calls = by_leader.into_iter().map(|(leader, own)| async move {
             let (positions, settlements): (Vec<_>, _) = own.into_iter().unzip();
             let answer = self.node.member.ask(&leader, SettleTickets { queue, settlements }).await;
             positions.into_iter().zip(answer.unwrap_or_default())
         });
         for (position, RangeResult { expired, is_in_doubt }) in join_all(calls).await.into_iter().flatten() {
-            results[position] = match is_in_doubt {
-                true => SettleResult::Unavailable,
-                false if expired.is_empty() => SettleResult::Ok,
-                false => SettleResult::Expired,
+            results[position] = if is_in_doubt {
+                SettleResult::Unavailable
+            } else if expired.is_empty() {
+                SettleResult::Ok
+            } else {
+                SettleResult::Expired
             };
         }
         results
@@ -243,9 +259,9 @@ impl QueueCalls<'_> {
 
     /// A queue that is not loaded has no ticket that counts.
     pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<RangeResult> {
-        let expired = |it: Settlement| RangeResult { expired: vec![it.offsets], is_in_doubt: false };
+        let expired = |settlement: Settlement| RangeResult { expired: vec![settlement.offsets], is_in_doubt: false };
         match self.node.queues.get(queue) {
-            Some(led) => settle(led, &settlements).await,
+            Some(active) => settle(active, &settlements).await,
             None => settlements.into_iter().map(expired).collect(),
         }
     }

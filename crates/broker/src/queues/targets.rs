@@ -85,20 +85,29 @@ impl QueueCalls<'_> {
     /// Checks that a stream can take the copies of a queue. One that does not exist passes.
     pub(super) fn check_target(self, queue: &Queue, name: &str) -> Result<(), String> {
         let streams = &self.node.replicas.streams;
-        let mut encrypted =
-            queue.streams.keys().filter(|it| streams.get(it.as_str()).is_some_and(|it| it.settings.encryption));
-        let why = match streams.get(name) {
-            _ if name.starts_with("__") => "its name begins with `__`".to_owned(),
-            _ if queue.streams.contains_key(name) => "the queue reads it".to_owned(),
-            Some(it) if it.settings.compact_enabled => "it is compacted, so one copy could replace another".to_owned(),
-            Some(it) if it.settings.optimistic_concurrency_control => "it has concurrency control".to_owned(),
-            Some(it)
-                if !it.settings.encryption
-                    && let Some(source) = encrypted.next() =>
+        let mut encrypted = queue
+            .streams
+            .keys()
+            .filter(|source| streams.get(source.as_str()).is_some_and(|stream| stream.settings.encryption));
+        let why = if name.starts_with("__") {
+            "its name begins with `__`".to_owned()
+        } else if queue.streams.contains_key(name) {
+            // Each dead letter would be delivered, fail, and get a dead letter of its own.
+            "the queue reads it".to_owned()
+        } else {
+            let Some(target) = streams.get(name) else { return Ok(()) };
+            if target.settings.compact_enabled {
+                "it is compacted, so one copy could replace another".to_owned()
+            } else if target.settings.optimistic_concurrency_control {
+                "it has concurrency control".to_owned()
+            } else if !target.settings.encryption
+                && let Some(source) = encrypted.next()
             {
+                // The copy would put an encrypted message on disk as plain text.
                 format!("it is not encrypted, and `{source}` is")
+            } else {
+                return Ok(());
             }
-            _ => return Ok(()),
         };
         Err(format!("`{name}` cannot take the failed messages of the queue: {why}"))
     }
@@ -114,7 +123,7 @@ impl QueueCalls<'_> {
         // The right comes first, because the other refusals tell about the stream.
         on_behalf.check(Action::Publish, stream).map_err(CopyError::Refused)?;
         self.check_target(queue, stream).map_err(CopyError::Refused)?;
-        // A message often fails because it is malformed, and there must be a place for it.
+        // A message often fails because it is malformed, so the queue's own dead letter stream takes it unchecked.
         let schemas =
             if stream == own_dead_letter_stream(queue) { SchemaValidation::Ignored } else { SchemaValidation::Checked };
         self.publish_copy(on_behalf, Destination { stream, partition: None, schemas }, copy).await
@@ -131,6 +140,8 @@ impl QueueCalls<'_> {
         let header = |name: &[u8]| copy.headers.iter().find(|it| it.name == name).map(|it| it.value.clone());
         let arrived_on = header(SUBJECT_HEADER).and_then(|text| Subject::new(str::from_utf8(&text).ok()?).ok());
         let reply_subject = header(REPLY_HEADER).unwrap_or_default();
+
+        // Duplicates are recognised within a partition, so a repeated copy has to go to the same one.
         let count = self.node.replicas.streams.get(stream).and_then(|it| u32::try_from(it.partitions.len()).ok());
         let spread = crc32fast::hash(message_id(copy.header_pairs()).ok().flatten().unwrap_or_default());
         let partition =
@@ -141,12 +152,15 @@ impl QueueCalls<'_> {
         let request = Publish::new(Arc::from(stream), partition, copy, AckPolicy::All);
         let request = Publish { arrived_on, reply_subject, is_from_server: true, ..request };
         let owner = user.as_ref().map(|user| user.owner());
-        let mut checker =
-            SchemaChecker::of(self.broker, &target.stream, owner).filter(|_| schemas == SchemaValidation::Checked);
+        let mut checker = match schemas {
+            SchemaValidation::Checked => SchemaChecker::of(self.broker, &target.stream, owner),
+            SchemaValidation::Ignored => None,
+        };
         let checked = SchemaChecker::check(checker.as_mut(), request, None).await.map_err(refused)?;
         if let Some(user) = user {
             user.count_copy(stream, checked.get().payload_bytes());
         }
+
         let (reply, outcome) = PublishReply::one();
         // A burst that is dropped answers its messages with an error.
         let _ = timeout(COPY_TIMEOUT, Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, None))

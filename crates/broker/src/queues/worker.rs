@@ -1,4 +1,4 @@
-//! A member of a queue at one leader. Each listener has one for each call or session.
+//! A worker of a queue at one leader. Each listener has one for each call or session.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -10,8 +10,8 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{PartitionRoute, SubscriptionPermit};
 use liftbridge_queues::{
-    Assignment, Delivery, LeaveReason, NotHeld, QueueError, RangeResult, Settlement, StreamPartition, TakeLimits,
-    Verdict, WorkerId,
+    Assignment, Delivery, LeaveReason, NotHeld, QueueError, RangeResult, Settlement, StreamPartition, Suspects,
+    TakeLimits, Verdict, WorkerId,
 };
 use liftbridge_types::{NAME_BYTES_MAX, Offset};
 use tokio::sync::Notify;
@@ -19,19 +19,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::UseQueue;
 use crate::broker::QueueCalls;
-use crate::queue_state::{ActiveQueue, QueueInner, QueueTask, TakeStep};
+use crate::queue_state::{ActiveQueue, ByteLimit, QueueInner, QueueTask, TakeStep};
 
 /// How long a request waits for the partitions to be loaded, and for a read, even if it waits for no new message.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
-/// For how long a member that has messages reads further partitions.
+/// For how long a worker that has messages reads further partitions.
 const BATCHING_TIME: Duration = Duration::from_millis(10);
 /// How long an answer waits for its write.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member. When it is dropped, its messages have failed their tries, unless it has [left](Self::leave).
+/// A worker. When it is dropped, its messages have failed their attempts, unless it has [left](Self::leave).
 #[derive(Debug)]
 pub struct QueueWorker {
-    led: Arc<ActiveQueue>,
+    active: Arc<ActiveQueue>,
     id: WorkerId,
     owner: Option<Owner>,
     woken: Arc<Notify>,
@@ -39,13 +39,13 @@ pub struct QueueWorker {
 }
 
 impl QueueCalls<'_> {
-    /// Adds a member for the streams that the queue has. It counts as a subscription. Operators see its name.
+    /// Adds a worker for the streams that the queue has. It counts as a subscription. Operators see its name.
     ///
     /// # Errors
-    /// When the queue takes no members, or the server has no room for another subscription.
+    /// When the queue takes no workers, or the server has no room for another subscription.
     pub fn join(self, request: &Authorized<UseQueue>, name: &str) -> Result<QueueWorker, QueueError> {
         let UseQueue(queue) = request.request();
-        self.join_as(queue, request.owner(), name, Assignment::StreamsAt(queue.version), true)
+        self.join_as(queue, request.owner(), name, Assignment::StreamsAt(queue.version), Suspects::Accepted)
     }
 
     /// The same for a share consumer, whose listener checks the right to each partition that it
@@ -59,7 +59,7 @@ impl QueueCalls<'_> {
         queue: &Arc<Queue>,
         name: &str,
     ) -> Result<QueueWorker, QueueError> {
-        self.join_as(queue, request.owner(), name, Assignment::Partitions([].into()), true)
+        self.join_as(queue, request.owner(), name, Assignment::Partitions([].into()), Suspects::Accepted)
     }
 
     pub(super) fn join_as(
@@ -68,74 +68,79 @@ impl QueueCalls<'_> {
         owner: Option<&Owner>,
         name: &str,
         assignment: Assignment,
-        takes_suspects: bool,
+        suspects: Suspects,
     ) -> Result<QueueWorker, QueueError> {
         self.check_running()?;
         check_accepts_workers(queue)?;
         let permit = self.node.replicas.host.admit_subscription(owner).map_err(QueueError::unavailable)?;
         let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
-        let mut worker = QueueWorker::new(self.activate(queue), name, assignment, takes_suspects);
-        (worker.owner, worker._permit) = (owner.cloned(), Some(permit));
+        let mut worker = QueueWorker::new(self.activate(queue), name, assignment, suspects);
+        worker.owner = owner.cloned();
+        worker._permit = Some(permit);
         Ok(worker)
     }
 }
 
 pub(super) fn check_accepts_workers(queue: &Queue) -> Result<(), QueueError> {
-    let text =
-        || format!("the queue has `reports`, so it takes no members: read its streams and `{}.retry`", queue.name);
-    if queue.settings().reports { Err(QueueError::Invalid(text())) } else { Ok(()) }
+    if queue.settings().reports {
+        let text =
+            format!("the queue has `reports`, so it takes no workers: read its streams and `{}.retry`", queue.name);
+        return Err(QueueError::Invalid(text));
+    }
+    Ok(())
 }
 
 impl QueueWorker {
-    pub(super) fn new(led: Arc<ActiveQueue>, name: String, assignment: Assignment, takes_suspects: bool) -> Self {
+    pub(super) fn new(active: Arc<ActiveQueue>, name: String, assignment: Assignment, suspects: Suspects) -> Self {
         let woken = Arc::default();
-        let id = led.change(|led| {
-            let id = led.dispatcher.join(name, assignment, takes_suspects);
-            led.wakers.insert(id, Arc::clone(&woken));
+        let id = active.change(|inner| {
+            let id = inner.dispatcher.join(name, assignment, suspects);
+            inner.wakers.insert(id, Arc::clone(&woken));
             id
         });
-        Self { led, id, owner: None, woken, _permit: None }
+        Self { active, id, owner: None, woken, _permit: None }
     }
 
     /// The newest version of the queue that this server uses.
     pub fn queue(&self) -> Arc<Queue> {
-        self.led.change(|led| Arc::clone(&led.queue))
+        self.active.change(|inner| Arc::clone(&inner.queue))
     }
 
     /// Makes this server use a newer version of the queue now. It would in a moment anyway.
     pub fn follow(&self, queue: &Arc<Queue>) {
-        self.led.change(|led| led.follow(queue));
+        self.active.change(|inner| inner.follow(queue));
     }
 
     /// Lets it read the streams of a newer version of its queue.
     pub fn assign_streams(&self, request: &Authorized<UseQueue>) {
-        self.led
-            .change(|led| led.dispatcher.set_assignment(self.id, Assignment::StreamsAt(request.request().0.version)));
+        self.active.change(|inner| {
+            inner.dispatcher.set_assignment(self.id, Assignment::StreamsAt(request.request().0.version))
+        });
     }
 
     /// Lets it read only these partitions.
     pub fn assign_partitions(&self, stream_partitions: impl IntoIterator<Item = StreamPartition>) {
         let assignment = Assignment::Partitions(stream_partitions.into_iter().collect());
-        self.led.change(|led| led.dispatcher.set_assignment(self.id, assignment));
+        self.active.change(|inner| inner.dispatcher.set_assignment(self.id, assignment));
     }
 
     /// Ends it, unless it has ended.
-    pub fn leave(&self, parting: LeaveReason) {
-        self.led.change(|led| {
-            led.dispatcher.leave(self.id, parting);
-            led.wakers.remove(&self.id);
-            led.used_at = Instant::now();
+    pub fn leave(&self, leave_reason: LeaveReason) {
+        self.active.change(|inner| {
+            inner.dispatcher.leave(self.id, leave_reason);
+            inner.wakers.remove(&self.id);
+            inner.used_at = Instant::now();
         });
     }
 
     /// The names of a partition that is served here.
     pub fn route(&self, stream_partition: StreamPartition) -> Option<Arc<PartitionRoute>> {
-        self.led.change(|led| led.reader(stream_partition).map(|reader| Arc::clone(reader.partition.route())))
+        self.active.change(|inner| inner.reader(stream_partition).map(|reader| Arc::clone(reader.partition.route())))
     }
 
     /// Whether it would get a message now.
     pub fn has_offer(&self) -> bool {
-        self.led.change(|led| led.dispatcher.offer(self.id, &[]).is_some())
+        self.active.change(|inner| inner.dispatcher.offer(self.id, &[]).is_some())
     }
 
     /// Takes messages, and waits up to `wait` for the first. With a count of 0 it only waits. It returns early without
@@ -144,36 +149,44 @@ impl QueueWorker {
     /// # Errors
     /// When the queue is deleted, or the server stops.
     pub async fn take(&self, want: TakeLimits, wait: Duration) -> Result<Vec<Delivery>, QueueError> {
-        let (began, mut taking) = (Instant::now(), TakeInProgress { worker: self, deliveries: Vec::new(), left: want });
-        let is_surveyed = |led: &QueueInner| {
-            (led.reconciled_version == led.queue.version || led.close_reason.is_some()).then_some(())
+        let began = Instant::now();
+        let mut taking = TakeInProgress { worker: self, deliveries: Vec::new(), left: want };
+        let is_reconciled = |inner: &QueueInner| {
+            (inner.reconciled_version == inner.queue.version || inner.close_reason.is_some()).then_some(())
         };
-        let (version, mut end) = (self.led.change(|led| led.queue.version), began + wait.max(LOAD_TIMEOUT));
-        self.led.wait_until(began + LOAD_TIMEOUT, is_surveyed).await;
+        let version = self.active.change(|inner| inner.queue.version);
+        let mut deadline = began + wait.max(LOAD_TIMEOUT);
+        self.active.wait_until(began + LOAD_TIMEOUT, is_reconciled).await;
         let mut has_looked = false;
-        while Instant::now() < end {
-            let read_ended = pin!(self.led.read_ended.notified());
+        while Instant::now() < deadline {
+            let read_ended = pin!(self.active.read_ended.notified());
             let waits = taking.deliveries.is_empty() && began.elapsed() < wait;
-            match self.led.change(|led| taking.step(led, version, waits))? {
+            let if_nothing = if waits { IfNothing::Wait } else { IfNothing::Return };
+            match self.active.change(|inner| taking.step(inner, version, if_nothing))? {
                 None | Some(TakeStep::Full) => break,
                 Some(TakeStep::Delivered(delivery)) => {
-                    end = end.min(Instant::now() + BATCHING_TIME);
+                    deadline = deadline.min(Instant::now() + BATCHING_TIME);
                     taking.add(delivery);
                 }
                 Some(TakeStep::Again) => tokio::task::consume_budget().await,
                 Some(TakeStep::Read(read)) => {
                     // A read from the log's tail ends at once, and needs no task.
-                    let mut reading = Box::pin(read.run(Arc::clone(&self.led), self.owner.clone()));
+                    let mut reading = Box::pin(read.run(Arc::clone(&self.active), self.owner.clone()));
                     if (&mut reading).now_or_never().is_none() {
                         tokio::spawn(reading);
-                        let _ = timeout_at(end, read_ended).await;
+                        let _ = timeout_at(deadline, read_ended).await;
                     }
                 }
-                Some(TakeStep::Reading) => drop(timeout_at(end, read_ended).await),
-                Some(TakeStep::Nothing) if waits => drop(timeout_at(began + wait, self.woken.notified()).await),
+                Some(TakeStep::Reading) => {
+                    let _ = timeout_at(deadline, read_ended).await;
+                }
+                Some(TakeStep::Nothing) if waits => {
+                    let _ = timeout_at(began + wait, self.woken.notified()).await;
+                }
                 Some(TakeStep::Nothing) if has_looked || !taking.deliveries.is_empty() => break,
                 Some(TakeStep::Nothing) => {
-                    self.led.change(QueueInner::refresh_readable_ends);
+                    // A take that does not wait must still find a message that was committed just before it.
+                    self.active.change(QueueInner::refresh_readable_ends);
                     has_looked = true;
                 }
             }
@@ -183,51 +196,52 @@ impl QueueWorker {
 
     /// Why a partition that this server leads is not loaded.
     pub(super) fn load_trouble(&self) -> Option<String> {
-        self.led.change(|led| match led.troubles.get(&QueueTask::Loading) {
-            None if led.reconciled_version == 0 => Some("the queue is being loaded".to_owned()),
+        self.active.change(|inner| match inner.troubles.get(&QueueTask::Loading) {
+            None if inner.reconciled_version == 0 => Some("the queue is being loaded".to_owned()),
             trouble => trouble.map(|trouble| trouble.text.clone()),
         })
     }
 
     /// Applies the verdicts at once. The future has their outcomes when they are stored.
     pub fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<RangeResult>> + use<> {
-        settle(Arc::clone(&self.led), settlements)
+        settle(Arc::clone(&self.active), settlements)
     }
 
     /// Applies the acks of a share consumer for one partition at once. The future tells whether they are stored.
     ///
     /// # Errors
-    /// When the member does not hold one of the messages. Then no ack counts.
+    /// When the worker does not hold one of the messages. Then no ack counts.
     pub fn settle_held(
         &self,
         stream_partition: StreamPartition,
         verdicts: &[(Range<Offset>, Verdict)],
     ) -> Result<impl Future<Output = bool> + use<>, NotHeld> {
-        let receipt = self.led.change(|led| led.dispatcher.settle_held(self.id, stream_partition, verdicts))?;
-        let (led, end) = (Arc::clone(&self.led), Instant::now() + COMMIT_TIMEOUT);
-        Ok(async move { led.is_saved_by(end, receipt).await })
+        let receipt = self.active.change(|inner| inner.dispatcher.settle_held(self.id, stream_partition, verdicts))?;
+        let active = Arc::clone(&self.active);
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        Ok(async move { active.is_saved_by(deadline, receipt).await })
     }
 }
 
 pub(super) fn settle(
-    led: Arc<ActiveQueue>,
+    active: Arc<ActiveQueue>,
     settlements: &[Settlement],
 ) -> impl Future<Output = Vec<RangeResult>> + use<> {
-    let settled = led.change(|led| Vec::from_iter(settlements.iter().map(|it| led.dispatcher.settle(it))));
-    let end = Instant::now() + COMMIT_TIMEOUT;
+    let settled = active.change(|inner| Vec::from_iter(settlements.iter().map(|it| inner.dispatcher.settle(it))));
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
     async move {
         let mut outcomes = Vec::with_capacity(settled.len());
         for settled in settled {
             outcomes.push(RangeResult {
                 expired: settled.expired,
-                is_in_doubt: !led.is_saved_by(end, settled.receipt).await,
+                is_in_doubt: !active.is_saved_by(deadline, settled.receipt).await,
             });
         }
         outcomes
     }
 }
 
-/// Gives back messages that have not reached their member.
+/// Releases messages that have not reached their worker.
 pub(super) fn releases(deliveries: &[Delivery]) -> impl Iterator<Item = Settlement> {
     deliveries.iter().flat_map(|Delivery { stream_partition, offsets, serial, .. }| {
         offsets.iter().map(|it| Settlement {
@@ -245,7 +259,14 @@ impl Drop for QueueWorker {
     }
 }
 
-/// One request for messages.
+/// What a request does when no message is available.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfNothing {
+    Wait,
+    Return,
+}
+
+/// One request for messages. If it is cancelled, it releases those that it has gathered, so they lose no attempt.
 struct TakeInProgress<'a> {
     worker: &'a QueueWorker,
     deliveries: Vec<Delivery>,
@@ -254,21 +275,37 @@ struct TakeInProgress<'a> {
 
 impl TakeInProgress<'_> {
     /// `None` when the request is complete.
-    fn step(&self, led: &mut QueueInner, version: u64, waits: bool) -> Result<Option<TakeStep>, QueueError> {
-        led.close_reason.clone().map_or(Ok(()), Err)?;
-        let (id, is_full) = (self.worker.id, self.left.count == 0 || self.left.bytes == 0);
-        let step = match is_full {
-            _ if led.queue.version != version => return Ok(None),
-            true if !self.deliveries.is_empty() || led.dispatcher.offer(id, &[]).is_some() => return Ok(None),
-            true => TakeStep::Nothing,
-            false => led.step(id, self.left, self.deliveries.is_empty()),
+    fn step(
+        &self,
+        inner: &mut QueueInner,
+        version: u64,
+        if_nothing: IfNothing,
+    ) -> Result<Option<TakeStep>, QueueError> {
+        if let Some(reason) = &inner.close_reason {
+            return Err(reason.clone());
+        }
+
+        // The queue has changed, so the listener has to check the client's rights again.
+        if inner.queue.version != version {
+            return Ok(None);
+        }
+
+        let id = self.worker.id;
+        let step = if self.left.count > 0 && self.left.bytes > 0 {
+            let byte_limit = if self.deliveries.is_empty() { ByteLimit::Soft } else { ByteLimit::Hard };
+            inner.step(id, self.left, byte_limit)
+        } else if self.deliveries.is_empty() && inner.dispatcher.offer(id, &[]).is_none() {
+            // A request for 0 messages only waits until there is one.
+            TakeStep::Nothing
+        } else {
+            return Ok(None);
         };
         match step {
-            TakeStep::Nothing if waits => led.dispatcher.wait(id),
-            _ => led.dispatcher.stop_waiting(id),
+            TakeStep::Nothing if if_nothing == IfNothing::Wait => inner.dispatcher.wait(id),
+            _ => inner.dispatcher.stop_waiting(id),
         }
         if let TakeStep::Delivered(delivery) = &step
-            && let Some(reader) = led.reader(delivery.stream_partition)
+            && let Some(reader) = inner.reader(delivery.stream_partition)
         {
             reader.replica.traffic().went_out(delivery.count(), delivery.batch.bytes().len() as u64);
         }
@@ -284,9 +321,11 @@ impl TakeInProgress<'_> {
 
 impl Drop for TakeInProgress<'_> {
     fn drop(&mut self) {
-        self.worker.led.change(|led| {
-            led.dispatcher.stop_waiting(self.worker.id);
-            releases(&self.deliveries).for_each(|release| drop(led.dispatcher.settle(&release)));
+        self.worker.active.change(|inner| {
+            inner.dispatcher.stop_waiting(self.worker.id);
+            for release in releases(&self.deliveries) {
+                inner.dispatcher.settle(&release);
+            }
         });
     }
 }

@@ -5,7 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Dispatcher;
 use crate::state::{Head, Page, PendingRange, State, StreamPartition};
 
-/// Stands for the changes of a partition up to one moment.
+/// What has become of a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WriteOutcome {
+    /// The store has committed the changes of these partitions, and has refused those of the others.
+    Stored(BTreeSet<StreamPartition>),
+    /// The call has failed. The changes may or may not be committed.
+    Unknown,
+}
+
+/// Stands for the changes of a partition up to one moment. A verdict is confirmed only when [`Dispatcher::is_saved`]
+/// accepts its receipt, because until then a crash would undo it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     stream_partition: StreamPartition,
@@ -47,7 +57,7 @@ impl Dispatcher {
         self.writes.count + 1
     }
 
-    /// These messages, which were taken out of the open ranges, are done. Returns the head for counting them.
+    /// These messages, which were taken out of the pending ranges, are done. Returns the head for counting them.
     pub(super) fn finish(&mut self, stream_partition: StreamPartition, pending: &PendingRange) -> &mut Head {
         self.save(stream_partition);
         let partition = self.mark_dirty(stream_partition, &pending.offsets);
@@ -57,14 +67,18 @@ impl Dispatcher {
 
     /// The receipt for all changes of a partition so far. `None` if they are committed.
     pub fn receipt(&self, stream_partition: StreamPartition) -> Option<Receipt> {
-        let write = match self.writes.wanted.contains(&stream_partition) {
-            true => self.writes.count + 1,
-            false => self.writes.under_way.get(&stream_partition).map(|_| self.writes.count)?,
+        let write = if self.writes.wanted.contains(&stream_partition) {
+            self.writes.count + 1
+        } else if self.writes.under_way.contains_key(&stream_partition) {
+            self.writes.count
+        } else {
+            return None;
         };
         Some(Receipt { stream_partition, term: self.head(stream_partition)?.term, write })
     }
 
-    /// Whether the changes are committed. `None` while that is open. `false` = this server will never learn it.
+    /// Whether the changes are committed. `None` means not yet. `false` means that the partition was unloaded
+    /// meanwhile, so this server will never know.
     pub fn is_saved(&self, Receipt { stream_partition, term, write }: Receipt) -> Option<bool> {
         match self.partitions.get(&stream_partition).filter(|partition| partition.head.term == term) {
             Some(partition) => (partition.saved_write >= write).then_some(true),
@@ -104,18 +118,22 @@ impl Dispatcher {
         states
     }
 
-    /// Ends the write under way. `stored` has the partitions that the store has taken. It has given the other ones to
-    /// another leader. `None` = the outcome is not known, so the next write has these changes again.
-    pub fn end_write(&mut self, stored: Option<&BTreeSet<StreamPartition>>) {
+    /// Ends the write under way.
+    pub fn end_write(&mut self, outcome: &WriteOutcome) {
         for (stream_partition, PartitionWrite { pages, done_count }) in std::mem::take(&mut self.writes.under_way) {
             let Some(partition) = self.partitions.get_mut(&stream_partition) else { continue };
-            match stored.map(|stored| stored.contains(&stream_partition)) {
-                Some(true) => {
-                    (partition.saved_write, partition.head.confirmed) = (self.writes.count, partition.head.write);
+            match outcome {
+                WriteOutcome::Stored(stored) if stored.contains(&stream_partition) => {
+                    partition.saved_write = self.writes.count;
+                    partition.head.confirmed = partition.head.write;
                     partition.unsaved_count -= done_count;
                 }
-                Some(false) => self.unload(stream_partition),
-                None => {
+                // Another leader has loaded the state, or the store has lost a write. What is in memory here no longer
+                // builds on the stored state.
+                WriteOutcome::Stored(_) => self.unload(stream_partition),
+                // The next write repeats these pages. Without them, its `next_offset` could pass pending messages that
+                // the store has never heard of.
+                WriteOutcome::Unknown => {
                     partition.changed_pages.extend(pages);
                     self.save(stream_partition);
                 }

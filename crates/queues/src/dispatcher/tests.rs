@@ -49,7 +49,7 @@ fn retry() -> Verdict {
 
 impl Dispatcher {
     fn worker(&mut self) -> WorkerId {
-        self.join(String::new(), Assignment::StreamsAt(1), true)
+        self.join(String::new(), Assignment::StreamsAt(1), Suspects::Accepted)
     }
 
     fn take(&mut self, worker: WorkerId, limit: u64) -> Option<DeliveredOffsets> {
@@ -62,11 +62,11 @@ impl Dispatcher {
     }
 
     /// Returns whether the ticket has counted.
-    fn answer(&mut self, given: &DeliveredOffsets, verdict: Verdict) -> bool {
+    fn answer(&mut self, delivered: &DeliveredOffsets, verdict: Verdict) -> bool {
         let settlement = Settlement {
             stream_partition: stream_partition(0),
-            offsets: given.offsets[0].clone(),
-            serial: given.serial,
+            offsets: delivered.offsets[0].clone(),
+            serial: delivered.serial,
             verdict,
         };
         self.settle(&settlement).expired.is_empty()
@@ -75,7 +75,7 @@ impl Dispatcher {
     fn commit(&mut self) {
         let stream_partitions =
             BTreeSet::from_iter(self.begin_write().iter().map(|state| state.head.id.stream_partition));
-        self.end_write(Some(&stream_partitions));
+        self.end_write(&WriteOutcome::Stored(stream_partitions));
     }
 
     fn totals(&self) -> crate::Totals {
@@ -86,22 +86,24 @@ impl Dispatcher {
 #[test]
 fn a_retry_comes_after_its_delay_and_before_new_messages() {
     let mut queue = queue(&[("retry", "1s,10s")]);
-    let (worker, mut now) = (queue.worker(), 0);
-    let mut given = queue.take(worker, 1).unwrap();
+    let worker = queue.worker();
+    let mut now = 0;
+    let mut delivered = queue.take(worker, 1).unwrap();
     for (tries, delay) in [(2, 1000), (3, 10_000), (4, 10_000)] {
-        queue.answer(&given, retry());
+        queue.answer(&delivered, retry());
         let due = queue.deadline().unwrap();
         assert!((delay..=delay * 6 / 5 + 1).contains(&(due - now)), "{due}");
         queue.advance_time(due - 1);
         assert!(queue.offer(worker, &[]).unwrap().is_new);
         queue.advance_time(due);
-        (given, now) = (queue.take(worker, 5).unwrap(), due);
-        assert_eq!((&given.offsets[..], given.tries), (&[span(0..1)][..], tries));
+        delivered = queue.take(worker, 5).unwrap();
+        now = due;
+        assert_eq!((&delivered.offsets[..], delivered.tries), (&[span(0..1)][..], tries));
     }
 }
 
 #[test]
-fn a_late_ack_counts_until_the_message_is_given_again() {
+fn a_late_ack_counts_until_the_message_is_redelivered() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
     let [first, second] = [(); 2].map(|()| queue.take(worker, 1).unwrap());
@@ -114,36 +116,36 @@ fn a_late_ack_counts_until_the_message_is_given_again() {
 }
 
 #[test]
-fn a_release_takes_the_try_back_and_ends_the_ticket() {
+fn a_release_takes_the_attempt_back_and_ends_the_ticket() {
     let mut queue = queue(&[("tries", "1")]);
     let worker = queue.worker();
-    let given = queue.take(worker, 3).unwrap();
-    queue.answer(&given, Verdict::Release);
+    let delivered = queue.take(worker, 3).unwrap();
+    queue.answer(&delivered, Verdict::Release);
     assert_eq!(queue.taken(worker, 9), Some((0..3, 1)));
-    assert!(!queue.answer(&given, Verdict::Ack));
+    assert!(!queue.answer(&delivered, Verdict::Ack));
 }
 
 #[test]
 fn an_extension_begins_the_lock_anew() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
-    let given = queue.take(worker, 1).unwrap();
+    let delivered = queue.take(worker, 1).unwrap();
     queue.advance_time(20_000);
-    queue.answer(&given, Verdict::Extend);
+    queue.answer(&delivered, Verdict::Extend);
     assert_eq!(queue.deadline(), Some(50_000));
 }
 
 #[test]
-fn a_message_that_kills_its_reader_dies_alone() {
+fn a_message_that_crashes_its_worker_dies_alone() {
     for tries in ["2", "3", "5"] {
         let mut queue = queue(&[("tries", tries)]);
         let mut worker = queue.worker();
-        while let Some(given) = queue.take(worker, 10) {
-            if given.offsets[0].contains(&Offset::new(13)) {
+        while let Some(delivered) = queue.take(worker, 10) {
+            if delivered.offsets[0].contains(&Offset::new(13)) {
                 queue.leave(worker, LeaveReason::Disconnected);
                 worker = queue.worker();
             } else {
-                queue.answer(&given, Verdict::Ack);
+                queue.answer(&delivered, Verdict::Ack);
             }
         }
         queue.commit();
@@ -153,7 +155,7 @@ fn a_message_that_kills_its_reader_dies_alone() {
 }
 
 #[test]
-fn one_busy_member_is_drained_for_a_suspect_and_the_others_go_on() {
+fn one_busy_worker_is_drained_for_a_suspect_and_the_others_go_on() {
     let mut queue = queue(&[]);
     let [one, other] = [(); 2].map(|()| queue.worker());
     let held = [one, other].map(|worker| queue.take(worker, 1).unwrap());
@@ -168,13 +170,13 @@ fn one_busy_member_is_drained_for_a_suspect_and_the_others_go_on() {
 }
 
 #[test]
-fn a_message_is_copied_only_after_it_is_stored_as_leaving() {
+fn a_message_is_copied_only_after_it_is_stored_as_dead_lettering() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
-    let given = queue.take(worker, 1).unwrap();
-    queue.answer(&given, Verdict::Reject { error: "bad".to_owned(), reason: Reason::Rejected });
+    let delivered = queue.take(worker, 1).unwrap();
+    queue.answer(&delivered, Verdict::Reject { error: "bad".to_owned(), reason: Reason::Rejected });
     queue.begin_write();
-    queue.end_write(None);
+    queue.end_write(&WriteOutcome::Unknown);
     assert_eq!(queue.dead_lettering(None).next(), None);
     queue.commit();
     let dead_lettering = queue.dead_lettering(None).next().unwrap();
@@ -184,11 +186,11 @@ fn a_message_is_copied_only_after_it_is_stored_as_leaving() {
 }
 
 #[test]
-fn a_replay_that_overtakes_the_end_of_leaving_is_not_lost() {
+fn a_replay_that_overtakes_the_end_of_dead_lettering_is_not_lost() {
     let mut queue = queue(&[("tries", "1")]);
     let worker = queue.worker();
-    let given = queue.take(worker, 1).unwrap();
-    queue.answer(&given, retry());
+    let delivered = queue.take(worker, 1).unwrap();
+    queue.answer(&delivered, retry());
     queue.commit();
     let dead_lettering = queue.dead_lettering(None).next().unwrap();
     queue.redeliver(stream_partition(0), &[Offset::ZERO]).unwrap();
@@ -197,7 +199,7 @@ fn a_replay_that_overtakes_the_end_of_leaving_is_not_lost() {
 }
 
 #[test]
-fn at_a_limit_only_retries_are_given_and_the_progress_says_why() {
+fn at_a_limit_only_retries_are_delivered_and_the_progress_says_why() {
     let mut queue = queue(&[("open-max", "4")]);
     let worker = queue.worker();
     let [acked, failed] = [3, 9].map(|limit| queue.take(worker, limit).unwrap());
@@ -218,9 +220,9 @@ fn offsets_without_a_message_are_done_and_only_removed_messages_are_missed() {
     let offer = queue.offer(worker, &[]).unwrap();
     queue.skip_removed(&offer, Offset::new(10));
     let offer = queue.offer(worker, &[]).unwrap();
-    let given = queue.deliver(worker, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
-    assert_eq!(given.offsets, [span(10..12), span(20..23)]);
-    queue.answer(&given, retry());
+    let delivered = queue.deliver(worker, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
+    assert_eq!(delivered.offsets, [span(10..12), span(20..23)]);
+    queue.answer(&delivered, retry());
     let offer = queue.offer(worker, &[]).unwrap();
     assert_eq!(queue.deliver(worker, &offer, &[span(11..12)], Offset::new(40), 5).unwrap().offsets, [span(11..12)]);
     assert_eq!((queue.totals().missed, queue.progress()[0].pending_count()), (11, 4));
@@ -230,8 +232,8 @@ fn offsets_without_a_message_are_done_and_only_removed_messages_are_missed() {
 fn a_retry_that_cannot_be_read_holds_up_no_other_message() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
-    let given = queue.take(worker, 1).unwrap();
-    queue.answer(&given, retry());
+    let delivered = queue.take(worker, 1).unwrap();
+    queue.answer(&delivered, retry());
     let offer = queue.offer(worker, &[]).unwrap();
     queue.postpone(&offer, Duration::from_secs(1), Some("damaged".to_owned()));
     assert_eq!(queue.taken(worker, 1), Some((1..2, 1)));
@@ -256,9 +258,9 @@ fn the_acks_of_a_share_consumer_count_together_or_not_at_all() {
 }
 
 #[test]
-fn a_message_wakes_only_the_first_member_that_reads_its_partition() {
+fn a_message_wakes_only_the_first_worker_that_reads_its_partition() {
     let mut queue = queue(&[]);
-    let elsewhere = queue.join(String::new(), Assignment::Partitions([stream_partition(1)].into()), true);
+    let elsewhere = queue.join(String::new(), Assignment::Partitions([stream_partition(1)].into()), Suspects::Accepted);
     let [first, second] = [(); 2].map(|()| queue.worker());
     [elsewhere, first, second].iter().for_each(|worker| queue.wait(*worker));
     assert_eq!(queue.next_to_wake(), Some(first));
@@ -280,16 +282,16 @@ fn partitions_take_turns() {
 }
 
 #[test]
-fn a_seek_needs_a_queue_without_members() {
+fn a_seek_needs_a_queue_without_workers() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
-    let given = queue.take(worker, 50).unwrap();
+    let delivered = queue.take(worker, 50).unwrap();
     assert_eq!(queue.seek(stream_partition(0), Offset::new(20)), Err(QueueError::HasWorkers));
     queue.leave(worker, LeaveReason::KeepsLocks);
     queue.seek(stream_partition(0), Offset::new(20)).unwrap();
     let worker = queue.worker();
     assert_eq!(queue.taken(worker, 9), Some((20..29, 1)));
-    assert!(!queue.answer(&given, Verdict::Ack));
+    assert!(!queue.answer(&delivered, Verdict::Ack));
 }
 
 #[test]
@@ -297,8 +299,8 @@ fn a_new_leader_forgets_what_its_log_has_lost_and_does_not_wait_for_its_slow_clo
     let mut before = queue(&[("retry", "10s")]);
     before.advance_time(3_600_000);
     let worker = before.worker();
-    let given = before.take(worker, 50).unwrap();
-    before.answer(&given, retry());
+    let delivered = before.take(worker, 50).unwrap();
+    before.answer(&delivered, retry());
 
     let mut queue = Dispatcher::new(settings(&[]), 0);
     queue.load(before.begin_write().remove(0), Offset::new(30));

@@ -31,7 +31,7 @@ pub(super) enum Entry {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct StoredHead {
     pub(super) head: Head,
-    /// No message before this offset is open.
+    /// No message before this offset is pending.
     pub(super) floor: Offset,
     /// The sum of the checksums of the pages. It shows after damage whether one of them is lost.
     pub(super) digest: u32,

@@ -11,7 +11,7 @@ fn claim(queue: u64, epoch: u64) -> Head {
     Head::new(StateId { queue, generation: 2, stream_partition }, LeaderEpoch::new(epoch), Offset::ZERO)
 }
 
-/// The next write after `head`, in which these offsets are open.
+/// The next write after `head`, in which these offsets are pending.
 fn change(head: Head, next_offset: u64, pending: &[u64]) -> State {
     let page = |offset: &u64| Page::with_pending(offset / 1024, [Offset::new(*offset)]);
     let head = Head { write: head.write + 1, confirmed: head.write, next_offset: Offset::new(next_offset), ..head };
@@ -33,12 +33,13 @@ fn reloaded(log: &[Message], has_damage: bool) -> Store {
 #[test]
 fn only_the_last_load_may_write_and_only_in_order() {
     let mut store = Store::new(u64::MAX);
-    let former = store.load(claim(1, 5), None, true).unwrap().head;
-    let head = store.load(claim(1, 6), None, true).unwrap().head;
-    assert_eq!(store.load(claim(1, 5), None, true), None);
+    let former = store.load(claim(1, 5), None, IfMissing::Create).unwrap().head;
+    let head = store.load(claim(1, 6), None, IfMissing::Create).unwrap().head;
+    assert_eq!(store.load(claim(1, 5), None, IfMissing::Create), None);
     assert!(!store.save(&change(former, 10, &[])));
 
-    let (first, second) = (change(head, 10, &[]), change(Head { write: 1, ..head }, 20, &[]));
+    let first = change(head, 10, &[]);
+    let second = change(Head { write: 1, ..head }, 20, &[]);
     assert!(!store.save(&second), "the store has lost a write that was confirmed");
     assert!(store.save(&State { head: Head { confirmed: 0, ..second.head }, ..second }));
     assert!(!store.save(&first), "it has come late");
@@ -47,16 +48,17 @@ fn only_the_last_load_may_write_and_only_in_order() {
 #[test]
 fn without_room_only_states_that_exist_are_loaded() {
     let mut store = Store::new(u64::MAX);
-    store.load(claim(1, 5), None, true);
-    assert!(store.load(claim(1, 5), None, false).is_some());
-    assert_eq!(store.load(claim(2, 5), None, false), None);
+    store.load(claim(1, 5), None, IfMissing::Create);
+    assert!(store.load(claim(1, 5), None, IfMissing::Skip).is_some());
+    assert_eq!(store.load(claim(2, 5), None, IfMissing::Skip), None);
 }
 
 #[test]
 fn deleted_queues_leave_no_keys_and_no_memory_behind() {
-    let (mut store, owner) = (Store::new(100), Owner::user("ada"));
+    let mut store = Store::new(100);
+    let owner = Owner::user("ada");
     for queue in 1..100 {
-        let head = store.load(claim(queue, 5), Some(&owner), true).unwrap().head;
+        let head = store.load(claim(queue, 5), Some(&owner), IfMissing::Create).unwrap().head;
         store.save(&change(head, 1 << 40, &[queue << 20, queue << 30]));
         store.remove(head.id);
     }
@@ -69,7 +71,7 @@ fn deleted_queues_leave_no_keys_and_no_memory_behind() {
 fn after_the_loss_of_a_page_its_messages_come_again() {
     let mut store = Store::new(u64::MAX);
     for queue in [1, 2] {
-        let head = store.load(claim(queue, 5), None, true).unwrap().head;
+        let head = store.load(claim(queue, 5), None, IfMissing::Create).unwrap().head;
         store.save(&change(head, 9000, &[2050, 5000]));
     }
     store.effects.records.remove(2);
@@ -92,8 +94,9 @@ fn the_records_have_the_bytes_of_feature_level_13() {
         ..PendingRange::available(start..start.plus(2), 99)
     });
     let mut store = Store::new(u64::MAX);
-    let head = store.load(claim(1, 5), Some(&Owner::user("a")), true).unwrap().head;
-    let (next_offset_epoch, totals) = (LeaderEpoch::new(5), Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]));
+    let head = store.load(claim(1, 5), Some(&Owner::user("a")), IfMissing::Create).unwrap().head;
+    let next_offset_epoch = LeaderEpoch::new(5);
+    let totals = Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]);
     let head = Head { next_offset_epoch, totals, ..change(head, 2000, &[]).head };
     let state = State { head, pages: vec![Page { number: 1, pending: pending.collect() }] };
     store.save(&state);

@@ -113,5 +113,5 @@ async fn a_wrong_report_is_a_dead_letter_and_two_reports_give_one_retry() {
     assert_eq!(Vec::from_iter(letters.iter().map(|it| header(it, "Liftbridge-Dead-Reason"))), [Some("report"); 3]);
     assert_eq!(shop.run("subscribe billing.retry --values").await, "order\n");
     let refusal = shop.client.queue("billing").open().await.map(drop).unwrap_err();
-    assert!(refusal.to_string().contains("takes no members"), "{refusal}");
+    assert!(refusal.to_string().contains("takes no workers"), "{refusal}");
 }

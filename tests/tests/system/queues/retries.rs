@@ -164,7 +164,7 @@ async fn a_seek_needs_a_queue_without_members_and_a_new_queue_inherits_nothing()
     let mut member = shop.member(1).await;
     next(&mut member).await.ack().await.unwrap();
     let to_last = || QueueSeek::to_offset(Offset::new(2));
-    assert!(shop.client.seek_queue("billing", to_last()).await.unwrap_err().to_string().contains("member"));
+    assert!(shop.client.seek_queue("billing", to_last()).await.unwrap_err().to_string().contains("has workers"));
     member.close().await;
     shop.client.seek_queue("billing", to_last()).await.unwrap();
     let mut member = shop.member(1).await;

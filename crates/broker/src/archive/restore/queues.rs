@@ -28,7 +28,7 @@ pub(super) type Restored<'a> = BTreeMap<&'a str, (&'a Planned, StreamId)>;
 pub(super) fn states_in(table: BTreeMap<Bytes, Bytes>) -> Store {
     let mut store = Store::default();
     for (key, value) in table {
-        // After a record that is lost or cannot be read, its queue gives some messages again.
+        // After a record that is lost or cannot be read, its queue redelivers some messages.
         let _ = store.replay(&Record {
             offset: Offset::ZERO,
             time: Timestamp::EPOCH,
@@ -37,6 +37,7 @@ pub(super) fn states_in(table: BTreeMap<Bytes, Bytes>) -> Store {
             headers: Vec::new(),
         });
     }
+    // This makes the store check each head against its pages. A missing page would make its messages count as done.
     store.on_damage(Offset::ZERO);
     store.begin(0);
     store
@@ -50,10 +51,12 @@ impl QueueCalls<'_> {
         streams: &Restored<'_>,
         stores: &[Store],
     ) -> Result<Vec<String>, QueueError> {
-        let (mut notes, mut states) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut notes = Vec::new();
+        let mut states = BTreeMap::<_, Vec<_>>::new();
         for state in stores.iter().flat_map(|store| store.ids().filter_map(|id| store.read(id))) {
             states.entry(state.head.id.queue).or_default().push(state);
         }
+
         for old in &plan.catalogue.queues {
             let has_stream = old.streams.keys().any(|name| streams.contains_key(name.as_str()));
             if !(has_stream || old.streams.is_empty() && plan.restores_rights()) {
@@ -69,9 +72,9 @@ impl QueueCalls<'_> {
             let own = states.remove(&old.id).into_iter().flatten();
             let own = try_join_all(own.filter_map(|state| remap_state(plan, state, old, &queue, streams))).await?;
             notes.extend(missing_dead_letters_note(old, &own, streams));
-            let end = Instant::now() + STORE_TIMEOUT;
+            let deadline = Instant::now() + STORE_TIMEOUT;
             while let Err(error) = self.restore_states(queue.id, &own).await {
-                if Instant::now() >= end {
+                if Instant::now() >= deadline {
                     return Err(error);
                 }
                 sleep(RETRY_PAUSE).await;
@@ -95,11 +98,13 @@ impl QueueCalls<'_> {
         if old.settings().reports && old.streams.keys().any(|name| renamed(name).is_some_and(|new| new != *name)) {
             return Err(QueueError::Invalid("its reports name the streams by their old names".to_owned()));
         }
+
         let present = self.known(old.name.as_str());
         let new = || Queue::new(old.name.clone(), old.creator.clone(), old.has_kafka_defaults());
         let mut queue = present.as_deref().cloned().unwrap_or_else(new);
         for (name, queued) in &old.streams {
-            let (name, restored) = (renamed(name).unwrap_or_else(|| name.clone()), streams.get(name.as_str()));
+            let restored = streams.get(name.as_str());
+            let name = renamed(name).unwrap_or_else(|| name.clone());
             if present.as_ref().is_some_and(|present| restored.is_none() || !present.streams.contains_key(&name)) {
                 continue;
             }
@@ -112,21 +117,17 @@ impl QueueCalls<'_> {
         }
         if present.is_none() {
             let mut texts = old.texts().clone();
-            texts.extend(
-                old.settings()
-                    .dead_letter
-                    .as_ref()
-                    .and_then(renamed)
-                    .map(|it| ("dead-letter".to_owned(), it.to_string())),
-            );
+            if let Some(target) = old.settings().dead_letter.as_ref().and_then(renamed) {
+                texts.insert("dead-letter".to_owned(), target.to_string());
+            }
             queue.set_texts(texts)?;
             queue.is_share_group = old.is_share_group;
             queue.assigned_owner.clone_from(&old.assigned_owner);
 
             let missing = targets_of(&queue).into_iter().filter(|target| self.broker.agreed(target).is_none());
-            notes.extend(missing.map(|it| {
+            notes.extend(missing.map(|target| {
                 format!(
-                    "the queue `{}` needs the stream `{it}`: restore or create it",
+                    "the queue `{}` needs the stream `{target}`: restore or create it",
                     old.name.as_str().escape_debug()
                 )
             }));
@@ -142,8 +143,10 @@ impl QueueCalls<'_> {
             Some(State { head: Head { term: *terms.get(&head.id)?, write: 1, ..*head }, pages: pages.clone() })
         };
         let saved = self.ask_store(queue, StoreAction::Save, states.iter().filter_map(change).collect()).await?;
-        let full = || QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned());
-        (saved.states.len() == states.len()).then_some(()).ok_or_else(full)
+        if saved.states.len() != states.len() {
+            return Err(QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned()));
+        }
+        Ok(())
     }
 }
 
@@ -156,7 +159,7 @@ fn missing_dead_letters_note(old: &Queue, states: &[State], streams: &Restored<'
     (stored < dead).then(|| {
         format!(
             "the queue `{name}` has made {dead} dead letters, and `{target}` is restored with {stored}. `queues seek` \
-             gives their messages again"
+             redelivers their messages"
         )
     })
 }
@@ -191,6 +194,7 @@ fn remap_state(
     let pointer = restored.pointers.get(partition.get() as usize)?;
     let id = StateId { queue: queue.id, generation, stream_partition: StreamPartition { stream, partition } };
     Some(async move {
+        // New messages will get the offsets after the restored ones, and must not count as done.
         state.cut_at(agreed_end(plan, pointer, epoch, state.head.next_offset).await?);
         let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.next_offset) };
         Ok(State { head, pages: state.pages })

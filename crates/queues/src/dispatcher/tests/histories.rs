@@ -1,4 +1,4 @@
-//! Random histories of members, failed writes and crashes, against the real store and its records.
+//! Random histories of workers, failed writes and crashes, against the real store and its records.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use liftbridge_types::{Message, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
-use crate::store::Store;
+use crate::store::{IfMissing, Store};
 
 /// Several pages.
 const MESSAGES: u64 = 3000;
@@ -16,7 +16,7 @@ const MESSAGES: u64 = 3000;
 #[derive(Clone, Debug)]
 enum Step {
     Take(u64),
-    /// Which handout, which part of it, and which verdict.
+    /// Which delivery, which part of it, and which verdict.
     Answer(usize, u64, u64, usize),
     Vanish,
     Pass(i64),
@@ -56,9 +56,18 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (queue, (log, held, waiting, answered, ended)) = (queue(&[]), Default::default());
-        let store = Store::new(u64::MAX);
-        let mut world = Self { queue, worker: 0, store, log, epoch: 0, now: 0, held, waiting, answered, ended };
+        let mut world = Self {
+            queue: queue(&[]),
+            worker: 0,
+            store: Store::new(u64::MAX),
+            log: Vec::new(),
+            epoch: 0,
+            now: 0,
+            held: Vec::new(),
+            waiting: Vec::new(),
+            answered: BTreeSet::new(),
+            ended: BTreeSet::new(),
+        };
         world.restart();
         world
     }
@@ -71,7 +80,7 @@ impl World {
         self.store.begin(self.now);
         self.epoch += 1;
         self.queue = Dispatcher::new(settings(&[("tries", "3"), ("retry", "0,1s")]), self.now);
-        self.queue.load(self.store.load(head(0, self.epoch), None, true).unwrap(), Offset::MAX);
+        self.queue.load(self.store.load(head(0, self.epoch), None, IfMissing::Create).unwrap(), Offset::MAX);
         self.log.append(&mut self.store.effects().records);
         self.queue.set_readable_end(stream_partition(0), Offset::new(MESSAGES));
         self.worker = self.queue.worker();
@@ -85,17 +94,19 @@ impl World {
         std::mem::take(&mut self.store.effects().records)
     }
 
-    fn answer(&mut self, given: &DeliveredOffsets, offsets: Range<Offset>, verdict: Verdict) {
+    fn answer(&mut self, delivered: &DeliveredOffsets, offsets: Range<Offset>, verdict: Verdict) {
         let settlement = Settlement {
             stream_partition: stream_partition(0),
             offsets: offsets.clone(),
-            serial: given.serial,
+            serial: delivered.serial,
             verdict,
         };
         let AppliedSettlement { expired, receipt } = self.queue.settle(&settlement);
         let is_counted = |offset: &u64| !expired.iter().any(|range| range.contains(&Offset::new(*offset)));
         let counted = Vec::from_iter((offsets.start.get()..offsets.end.get()).filter(is_counted));
-        if let Some(receipt) = receipt.filter(|_| settlement.verdict == Verdict::Ack) {
+        if let Some(receipt) = receipt
+            && settlement.verdict == Verdict::Ack
+        {
             self.ended.extend(&counted);
             self.waiting.push((receipt, counted));
         }
@@ -104,19 +115,19 @@ impl World {
     fn apply(&mut self, step: &Step) {
         match *step {
             Step::Take(limit) => {
-                let Some(given) = self.queue.take(self.worker, limit) else { return };
-                let Range { start, end } = given.offsets[0];
+                let Some(delivered) = self.queue.take(self.worker, limit) else { return };
+                let Range { start, end } = delivered.offsets[0];
                 assert_eq!(self.answered.range(start.get()..end.get()).next(), None, "an answered ack is forgotten");
-                assert!(given.tries <= 3);
-                self.held.push(given);
+                assert!(delivered.tries <= 3);
+                self.held.push(delivered);
             }
             Step::Answer(which, skipped, count, verdict) if !self.held.is_empty() => {
-                let given = self.held[which % self.held.len()].clone();
-                let Range { start, end } = given.offsets[0];
+                let delivered = self.held[which % self.held.len()].clone();
+                let Range { start, end } = delivered.offsets[0];
                 let start = start.plus(skipped % end.since(start));
                 let reject = Verdict::Reject { error: "no".to_owned(), reason: Reason::Rejected };
                 let verdicts = [Verdict::Ack, Verdict::Ack, retry(), reject, Verdict::Extend, Verdict::Release];
-                self.answer(&given, start..start.plus(count), verdicts[verdict].clone());
+                self.answer(&delivered, start..start.plus(count), verdicts[verdict].clone());
             }
             Step::Answer(..) => {}
             Step::Vanish => {
@@ -130,7 +141,12 @@ impl World {
             Step::Write(arrives, is_answered) => {
                 let records = self.write(arrives);
                 self.log.extend(records);
-                self.queue.end_write((arrives && is_answered).then_some(&[stream_partition(0)].into()));
+                let outcome = if arrives && is_answered {
+                    WriteOutcome::Stored([stream_partition(0)].into())
+                } else {
+                    WriteOutcome::Unknown
+                };
+                self.queue.end_write(&outcome);
                 let saved = self.waiting.extract_if(.., |(receipt, _)| self.queue.is_saved(*receipt) == Some(true));
                 self.answered.extend(saved.flat_map(|(_, offsets)| offsets));
             }

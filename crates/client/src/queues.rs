@@ -1,5 +1,5 @@
-//! A member of a queue. It keeps one call to each server, and each server gives the messages of the partitions that it
-//! leads. So a change of leader needs nothing from the client.
+//! A worker of a queue. It keeps one call to each server, and each server delivers the messages of the partitions that
+//! it leads. So a change of leader needs nothing from the client.
 
 mod desk;
 mod job;
@@ -31,7 +31,7 @@ const AT_ONCE_MAX: usize = 65_536;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// Starts to set up a member of a queue. The queue must exist, see [`Client::create_queue`].
+    /// Starts to set up a worker of a queue. The queue must exist, see [`Client::create_queue`].
     ///
     /// ```no_run
     /// # async fn bill(_: &liftbridge_client::ReceivedMessage) -> Result<(), std::io::Error> { Ok(()) }
@@ -53,7 +53,7 @@ impl Client {
     }
 }
 
-/// Sets up a member of a queue.
+/// Sets up a worker of a queue.
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens before `open`"]
 pub struct QueueBuilder {
@@ -64,13 +64,13 @@ pub struct QueueBuilder {
 }
 
 impl QueueBuilder {
-    /// The most messages that the member holds, begun or not: 1 to 65,536, and 1 by default. More are faster, and
-    /// other members get none of them meanwhile.
+    /// The most messages that the worker holds, begun or not: 1 to 65,536, and 1 by default. More are faster, and
+    /// other workers get none of them meanwhile.
     pub fn at_once(self, count: usize) -> Self {
         Self { at_once: count.clamp(1, AT_ONCE_MAX), ..self }
     }
 
-    /// The name under which operators see the member. The default has the id of the process.
+    /// The name under which operators see the worker. The default has the id of the process.
     pub fn member(self, name: impl Into<String>) -> Self {
         Self { member: name.into(), ..self }
     }
@@ -93,7 +93,7 @@ impl QueueBuilder {
     }
 }
 
-/// A member of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs for an hour at
+/// A worker of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs for an hour at
 /// most. It waits out failures of servers and connections.
 ///
 /// Dropping it is like [`Self::close`] without the wait.
@@ -113,10 +113,10 @@ struct Present {
 }
 
 impl Queue {
-    /// The next job. While the member has `at_once` jobs that are not settled, it waits. Cancel safe.
+    /// The next job. While the worker has `at_once` jobs that are not settled, it waits. Cancel safe.
     ///
     /// # Errors
-    /// When the queue is deleted, or the client loses a right. The member is over then.
+    /// When the queue is deleted, or the client loses a right. The worker is over then.
     pub async fn next(&mut self) -> Result<Job, QueueError> {
         loop {
             let news = pin!(self.shared.news.notified());
@@ -144,7 +144,7 @@ impl Queue {
         desk.last_trouble.clone().filter(|_| !desk.links.values().any(|link| link.is_connected))
     }
 
-    /// Takes no more messages, and releases those that were not begun, so their tries do not count. The future waits
+    /// Takes no more messages, and releases those that were not begun, so their attempts do not count. The future waits
     /// until all jobs are settled and that is stored, for 30 s at most.
     pub fn close(mut self) -> impl Future<Output = ()> + Send + use<> {
         self.begin_closing();

@@ -16,7 +16,7 @@ use crate::needs::{Change, Need, NeedsRights};
 use crate::queues::QueueRefusal;
 use crate::refusal::Refusal;
 
-/// Choosing an owner lends that user's rights to the queue. So it takes the right that could give them anyway.
+/// Choosing an owner lends that user's rights to the queue. So it takes the right that could grant them anyway.
 const TO_GIVE: Need<'_> = Need::on_cluster(Action::ManageAccess);
 
 /// The audit log has this in place of a protocol.
@@ -72,7 +72,7 @@ impl Caller {
             return;
         }
         if let Some(before) = &plan.before {
-            // A share consumer that adds its topic may lack the right to those of the other members.
+            // A share consumer that adds its topic may lack the right to those of the other workers.
             if mode == PutQueueMode::ShareGroup || plan.targets.is_empty() || !plan.copies_more() {
                 return;
             }
@@ -81,6 +81,7 @@ impl Caller {
                 return;
             }
         }
+
         let mut client = self.identity().clone();
         // Only the groups of a token cannot be looked up later.
         if client.source != Source::Oidc {

@@ -39,7 +39,7 @@ pub enum QueueRefusal {
 pub struct Taken {
     /// The messages.
     pub messages: Vec<TakenMessage>,
-    /// For so long, no other member gets them.
+    /// For so long, no other worker gets them.
     pub lock: Duration,
 }
 
@@ -47,12 +47,12 @@ fn to_join(queue: &str) -> Need<'_> {
     Need::on(Action::JoinConsumerGroup, queue)
 }
 
-/// The rights of a member.
+/// The rights of a worker.
 fn to_use(queue: &Queue) -> impl Iterator<Item = Need<'_>> {
     std::iter::once(to_join(queue.name.as_str())).chain(named_streams(queue).map(|it| Need::on(Action::Subscribe, it)))
 }
 
-/// Gives requests the rights of a member, and those after `and`.
+/// Makes requests need the rights of a worker, and those after `and`.
 macro_rules! governed {
     ($($request:ty as $call:literal: |$it:ident| $queue:expr $(, and $more:expr)?;)*) => {$(
         impl NeedsRights for $request {
@@ -77,10 +77,17 @@ governed! {
     UseQueue as "UseQueue": |it| it.0;
     RemoveQueue as "RemoveQueue": |it| it.0;
     SeekQueue as "SeekQueue": |it| it.queue;
-    Replay as "ReplayDeadLetters": |it| it.letters.queue, and {
-        let written = named_streams(&it.letters.queue).filter(|_| it.publishes);
-        to_read_letters(&it.letters.queue).into_iter().chain(written.map(|it| Need::on(Action::Publish, it)))
-    };
+    Replay as "ReplayDeadLetters": |replay| replay.letters.queue, and to_replay(replay);
+}
+
+/// What a replay needs besides the rights of a worker.
+fn to_replay(replay: &Replay) -> Vec<Need<'_>> {
+    let queue = &replay.letters.queue;
+    let mut needs = Vec::from_iter(to_read_letters(queue));
+    if replay.publishes {
+        needs.extend(named_streams(queue).map(|stream| Need::on(Action::Publish, stream)));
+    }
+    needs
 }
 
 fn to_read_letters(queue: &Queue) -> Option<Need<'_>> {
@@ -110,22 +117,30 @@ impl NeedsRights for QueuePlan {
         "PutQueue"
     }
 
-    // A share consumer adds its topic to a group of Kafka's, and may lack the right to those of other members. The
-    // server must not copy messages to a stream for a client that could not.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        let is_altered =
-            |before: &&Arc<Queue>| self.alters() || !before.has_kafka_defaults() && self.added().next().is_some();
-        let altered = self.before.iter().filter(is_altered).flat_map(|before| named_streams(before));
-        // The streams of reports and retries may have been there before, and the server copies from both.
-        let has_reports = self.after.settings().reports && self.copies_more();
-        let copied = self.after.streams.keys().filter(move |name| has_reports || self.added().any(|it| it == *name));
-        let retries = self.targets.last().filter(|_| has_reports).map(String::as_str);
-        let reads = altered
-            .chain(copied.map(|name| name.as_str()))
-            .chain(retries)
-            .map(|stream| Need::on(Action::Subscribe, stream));
-        let writes = self.targets.iter().filter(|_| self.copies_more()).map(|it| Need::on(Action::Publish, it));
-        std::iter::once(self.need()).chain(reads).chain(writes)
+        let mut needs = vec![self.need()];
+
+        // A change needs the right to read all streams of the queue. The exception is a share consumer that only adds
+        // its topic to a group that Kafka's clients have made: it may lack the right to the topics of the others.
+        if let Some(before) = &self.before
+            && (self.alters() || !before.has_kafka_defaults() && self.added().next().is_some())
+        {
+            needs.extend(named_streams(before).map(|stream| Need::on(Action::Subscribe, stream)));
+        }
+
+        if self.after.settings().reports && self.copies_more() {
+            // The streams of reports and retries may have been there before, and the server copies from both.
+            needs.extend(self.after.streams.keys().map(|stream| Need::on(Action::Subscribe, stream.as_str())));
+            needs.extend(self.targets.last().map(|retries| Need::on(Action::Subscribe, retries)));
+        } else {
+            needs.extend(self.added().map(|stream| Need::on(Action::Subscribe, stream.as_str())));
+        }
+
+        // The server must not copy messages to a stream for a client that could not publish there itself.
+        if self.copies_more() {
+            needs.extend(self.targets.iter().map(|target| Need::on(Action::Publish, target)));
+        }
+        needs.into_iter()
     }
 }
 
@@ -179,12 +194,12 @@ impl Caller {
         if self.may(need) { self.check_login(&self.permissions()) } else { self.ask(need).map(drop) }
     }
 
-    /// Whether the client has the rights of a member. Nothing is recorded.
+    /// Whether the client has the rights of a worker. Nothing is recorded.
     pub fn may_use_queue(&self, queue: &Queue) -> bool {
         to_use(queue).all(|need| self.may(need))
     }
 
-    /// Lets the client be a member of the queue as it is now.
+    /// Lets the client be a worker of the queue as it is now.
     ///
     /// # Errors
     /// See [`QueueRefusal`].
@@ -192,15 +207,16 @@ impl Caller {
         Ok(self.admit(UseQueue(self.find_queue(broker, name).await?))?)
     }
 
-    /// Takes messages for a member without a connection. A quota delays it before their locks begin.
+    /// Takes messages for a worker without a connection. A quota delays it before their locks begin.
     ///
     /// # Errors
     /// See [`QueueRefusal`].
     pub async fn take(&self, broker: &Broker, name: &str, limit: u32, wait: Duration) -> Result<Taken, QueueRefusal> {
-        let (end, _slot) = (Instant::now() + wait.min(TAKE_WAIT_MAX), self.open_subscription()?);
+        let deadline = Instant::now() + wait.min(TAKE_WAIT_MAX);
+        let _slot = self.open_subscription()?;
         loop {
             let used = self.use_queue(broker, name).await?;
-            let left = || end.saturating_duration_since(Instant::now());
+            let left = || deadline.saturating_duration_since(Instant::now());
             let taking = async {
                 self.wait_for_turn(Limit::Fetch, 0, Some(left().max(DELAY_MAX))).await?;
                 Ok::<_, QueueRefusal>(broker.queues().take(&used, limit, left()).await?)
@@ -217,7 +233,7 @@ impl Caller {
         }
     }
 
-    /// Creates or changes a queue, and makes its own streams that are missing. A trial only checks the request.
+    /// Creates or changes a queue, and makes its own streams that are missing. A dry run only checks the request.
     ///
     /// # Errors
     /// See [`QueueRefusal`].

@@ -1,4 +1,4 @@
-//! `take` and `settle`: a member of a queue that has no connection. Any server answers.
+//! `take` and `settle`: a worker of a queue that has no connection. Any server answers.
 
 use std::time::Duration;
 
@@ -81,11 +81,13 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         decoded = Box::pin(decode_first(&caller, &unsent.messages, &memory)).await?;
         count = decoded.values.len();
     }
+
     let mut decoded_values = decoded.values.into_iter();
     let mut json = br#"{"messages":["#.to_vec();
     for (number, TakenMessage { ticket, tries, route, record }) in unsent.messages.drain(..count).enumerate() {
-        let (comma, stream, partition) =
-            (if number > 0 { "," } else { "" }, json!(route.stream.as_str()), route.partition);
+        let comma = if number > 0 { "," } else { "" };
+        let stream = json!(route.stream.as_str());
+        let partition = route.partition;
         let start =
             format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
         json.extend_from_slice(start.as_bytes());
@@ -96,7 +98,7 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
-/// Messages that are taken, and not in the answer. They go back to their queue, and their tries do not count.
+/// Messages that are taken, and not in the answer. They go back to their queue, and their attempts do not count.
 struct Unsent<'a> {
     caller: &'a Caller,
     messages: Vec<TakenMessage>,
@@ -141,7 +143,8 @@ async fn decode_first(caller: &Caller, messages: &[TakenMessage], memory: &Claim
 /// No quota delays it: the locks would end meanwhile.
 pub(crate) async fn settle(api: &Api, known: Known, head: &Parts, body: Body) -> Result<Response, Refusal> {
     Parameters::parse(head.uri.query(), known)?;
-    let (broker, requester) = (api.started().await?, Requester::of(head));
+    let broker = api.started().await?;
+    let requester = Requester::of(head);
     let used = requester.log_in().await?.use_queue(broker, &name_in(head)).await?;
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
     let body = body.read_small(requester.gate_session()?, BODY_BYTES_MAX).await?;

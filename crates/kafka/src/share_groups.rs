@@ -30,8 +30,10 @@ impl ShareGroups {
     pub(crate) fn on_connection_end(&self, connection: u64, is_stopping: bool) {
         let ended = self.sessions.lock().remove_by_connection(connection);
         // The stop of a server is not the fault of the records.
-        for session in ended.iter().filter(|_| is_stopping) {
-            session.worker.leave(liftbridge_queues::LeaveReason::Closed);
+        if is_stopping {
+            for session in &ended {
+                session.worker.leave(liftbridge_queues::LeaveReason::Closed);
+            }
         }
     }
 }

@@ -14,27 +14,27 @@ const DELAYS_MAX: usize = 16;
 /// How much of a refused text an error repeats.
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// How a queue gives its messages, and what becomes of those that fail.
+/// How a queue delivers its messages, and what becomes of those that fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueSettings {
-    /// `lock`: how long a member may keep a message without a word.
+    /// `lock`: how long a worker may keep a message without an answer.
     pub lock: Duration,
-    /// `tries`: how often a message is given at most.
+    /// `tries`: how often a message is delivered at most.
     pub tries: u16,
-    /// `retry`: the delay after each failed try. The last one repeats.
+    /// `retry`: the delay after each failed attempt. The last one repeats.
     pub retry: Vec<Duration>,
     /// `start`: where the queue begins in a stream that is added to it.
     pub start: QueueStart,
     /// `isolation`: whether it leaves out the messages of open and aborted transactions.
     pub reads_committed: bool,
-    /// `open-max`: the most messages of one partition that were given and are not done.
+    /// `open-max`: the most messages of one partition that were delivered and are not done.
     pub open_max: u32,
     /// `dead-letter`: the stream for messages that have failed for good. `None` = they are dropped and counted.
     pub dead_letter: Option<StreamName>,
     /// `dead-letter-body`: whether a dead letter has the key, the value and the headers of its message.
     pub dead_letter_body: bool,
-    /// `reports`: whether ordinary subscribers report their failures to the queue. Then it has no members.
+    /// `reports`: whether ordinary subscribers report their failures to the queue. Then it has no workers.
     pub reports: bool,
     /// `origin`: whether it leaves out the messages that were merged from other clusters.
     pub is_local: bool,

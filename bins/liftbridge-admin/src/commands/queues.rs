@@ -20,12 +20,12 @@ pub(crate) enum QueuesCommand {
     Create {
         /// The name of the queue.
         queue: String,
-        /// The streams whose messages it gives, with commas between them.
+        /// The streams whose messages it delivers, with commas between them.
         #[arg(long, visible_alias = "stream", value_delimiter = ',', required = true)]
         streams: Vec<String>,
         #[command(flatten)]
         settings: SettingArguments,
-        /// For subscribers that cannot be members: they publish a report to QUEUE.failed, and read QUEUE.retry.
+        /// For subscribers that cannot be workers: they publish a report to QUEUE.failed, and read QUEUE.retry.
         #[arg(long)]
         reports: bool,
     },
@@ -58,41 +58,41 @@ pub(crate) enum QueuesCommand {
     },
     /// List queues. Kafka's share groups are among them.
     List,
-    /// Show the settings, the members and the progress of a queue, and why it does not go on.
+    /// Show the settings, the workers and the progress of a queue, and why it does not go on.
     Describe {
         /// The name of the queue.
         queue: String,
     },
-    /// Move a queue without members: all messages before the position are done, and all later ones come.
+    /// Move a queue without workers: all messages before the position are done, and all later ones come.
     Seek(SeekArguments),
     /// Run a command for each message. It gets the value on standard input, and exit code 0 means done.
     Work(work::WorkArguments),
     /// List the dead letters that wait for a replay.
     Dead(dead::DeadArguments),
-    /// Give the messages of dead letters to their queue again. No other reader gets them.
+    /// Redeliver the messages of dead letters in their queue. No other reader gets them.
     Replay(dead::ReplayArguments),
 }
 
 /// The server checks the values, so that all clients get the same answer.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SettingArguments {
-    /// How long a member may keep a message without a word: 1s to 12h. A new queue has 30s.
+    /// How long a worker may keep a message without an answer: 1s to 12h. A new queue has 30s.
     #[arg(long, value_name = "TIME")]
     lock: Option<String>,
-    /// How often a message is given at most: 1 to 1000. A new queue has 5.
+    /// How often a message is delivered at most: 1 to 1000. A new queue has 5.
     #[arg(long, value_name = "COUNT")]
     tries: Option<String>,
-    /// The delay after each failed try; the last one repeats. A new queue has 1s,10s,1m,10m.
+    /// The delay after each failed attempt; the last one repeats. A new queue has 1s,10s,1m,10m.
     #[arg(long, value_name = "TIMES")]
     retry: Option<String>,
     /// Where it begins in a stream that it gets: earliest or start, new or end, or a time such as -1h. A new queue has
     /// earliest.
     #[arg(long, value_parser = start, allow_hyphen_values = true)]
     start: Option<QueueStart>,
-    /// With read_uncommitted, it also gives the messages of open and aborted transactions.
+    /// With read_uncommitted, it also delivers the messages of open and aborted transactions.
     #[arg(long, value_parser = ["read_committed", "read_uncommitted"])]
     isolation: Option<String>,
-    /// The most messages of one partition that are given and not done: 1 to 100000, which a new queue has.
+    /// The most messages of one partition that are delivered and not done: 1 to 100000, which a new queue has.
     #[arg(long, value_name = "COUNT")]
     open_max: Option<String>,
     /// The stream for messages that have failed for good, or drop. A new queue has QUEUE.dead.
@@ -189,7 +189,7 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
         QueuesCommand::List => describe::list(&client.list_queues().await?, output),
         QueuesCommand::Describe { queue } => describe::describe(client.describe_queue(&queue).await?, output),
         QueuesCommand::Seek(SeekArguments { queue, to, stream, partition, confirmation }) => {
-            confirmation.confirm(&format!("move the queue `{queue}`, and forget its open messages"))?;
+            confirmation.confirm(&format!("move the queue `{queue}`, and forget its pending messages"))?;
             let mut seek = QueueSeek::to(to);
             if let Some(stream) = stream {
                 seek = seek.stream(stream);

@@ -1,7 +1,7 @@
-//! What a member holds, and what it has to tell each server. No I/O happens here.
+//! What a worker holds, and what it has to tell each server. No I/O happens here.
 //!
-//! A member never holds more than `at_once` messages, however many servers it has. A server that has more messages is
-//! asked for the member's free places. Each other server has a waiting ask for one message, which takes no place. If
+//! A worker never holds more than `at_once` messages, however many servers it has. A server that has more messages is
+//! asked for the worker's free places. Each other server has a waiting ask for one message, which takes no place. If
 //! that message comes while no place is free, it is released.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +21,7 @@ use super::job::Settled;
 use crate::error::{CallError, QueueError};
 use crate::subscribe::Envelope;
 
-/// For how long the locks of a handout are extended.
+/// For how long the locks of a delivery are extended.
 const EXTENSION_TIME_MAX: Duration = Duration::from_hours(1);
 /// The most outcomes of one request, and their most messages.
 const OUTCOMES_MAX: usize = 1000;
@@ -34,7 +34,7 @@ pub(super) struct Shared {
     pub(super) queue: String,
     pub(super) member: String,
     pub(super) desk: Mutex<Desk>,
-    /// For all that wait: a delivery has come, or the member is open, over or closing.
+    /// For all that wait: a delivery has come, or the worker is open, over or closing.
     pub(super) news: Notify,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct Desk {
     ask_count: u64,
     pub(super) is_open: bool,
     pub(super) is_closing: bool,
-    /// Why the member is over.
+    /// Why the worker is over.
     pub(super) failure: Option<QueueError>,
     /// Why the last call has ended.
     pub(super) last_trouble: Option<CallError>,
@@ -80,7 +80,7 @@ pub(super) struct Delivery {
     pub(super) batch: Batch,
 }
 
-/// Messages that a server has given together.
+/// Messages that a server has delivered together.
 #[derive(Debug)]
 pub(super) struct Handout {
     shared: Weak<Shared>,
@@ -96,7 +96,7 @@ struct HandoutId {
     serial: u64,
 }
 
-/// What a link knows of a handout.
+/// What a link knows of a delivery.
 #[derive(Debug)]
 struct Held {
     id: HandoutId,
@@ -204,7 +204,7 @@ impl Link {
         (Arc::clone(&request.answer), request.outcomes.len() - 1)
     }
 
-    /// Releases the messages of a handout that are not begun, which are its last ones.
+    /// Releases the messages of a delivery that are not begun, which are its last ones.
     fn release(&mut self, held: &mut Held) {
         let mut left = std::mem::take(&mut held.unbegun_count) as u64;
         for range in held.offsets.iter().rev() {
@@ -317,7 +317,7 @@ impl Desk {
         self.failure.clone().map_or_else(|| Ok(self.deliveries.pop_front()), Err)
     }
 
-    /// Makes a job of the next message of a handout. `false` if its server has taken the rest of it back.
+    /// Makes a job of the next message of a delivery. `false` if its server has taken the rest of it back.
     pub(super) fn begin(&mut self, handout: &Handout) -> bool {
         let Some(link) = self.links.get_mut(&handout.server) else { return false };
         let Some(held) = link.unbegun.front_mut().filter(|held| held.id == handout.id) else { return false };
@@ -334,8 +334,8 @@ impl Desk {
         true
     }
 
-    /// The call to a server has ended, so its messages are free again. Outcomes of running jobs go with the next call:
-    /// a late ack counts until its message is given again.
+    /// The call to a server has ended, so its messages are available again. Outcomes of running jobs go with the next
+    /// call: a late ack counts until its message is redelivered.
     pub(super) fn on_end(&mut self, server: &str) {
         let Some(link) = self.links.get_mut(server) else { return };
         if !std::mem::take(&mut link.is_connected) {

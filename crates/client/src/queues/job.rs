@@ -1,4 +1,4 @@
-//! One message that a member holds, and the answer to its outcome.
+//! One message that a worker holds, and the answer to its outcome.
 
 use std::fmt::Display;
 use std::pin::pin;
@@ -16,7 +16,7 @@ use crate::subscribe::ReceivedMessage;
 /// Servers keep no more of an error.
 const ERROR_BYTES_MAX: usize = 1024;
 
-/// A message that only this member has. Dropping it is a [`retry`](Self::retry).
+/// A message that only this worker has. Dropping it is a [`retry`](Self::retry).
 #[derive(Debug)]
 pub struct Job {
     message: ReceivedMessage,
@@ -45,7 +45,7 @@ impl Job {
         &self.message
     }
 
-    /// The number of this try, from 1.
+    /// The number of this attempt, from 1.
     pub fn tries(&self) -> u32 {
         self.tries
     }
@@ -55,7 +55,8 @@ impl Job {
         self.settle(Outcome::plain(QueueOutcome::Ack))
     }
 
-    /// This try has failed. The message comes again after the queue's delay, or becomes a dead letter with this error.
+    /// This attempt has failed. The message comes again after the queue's delay, or becomes a dead letter with this
+    /// error.
     pub fn retry(self, error: impl Display) -> Settled {
         self.settle(failure(QueueOutcome::Retry, error, None))
     }
@@ -65,12 +66,12 @@ impl Job {
         self.settle(failure(QueueOutcome::Retry, error, Some(delay.min(QueueSettings::DELAY_MAX))))
     }
 
-    /// No try can succeed. The message becomes a dead letter now.
+    /// No attempt can succeed. The message becomes a dead letter now.
     pub fn reject(self, error: impl Display) -> Settled {
         self.settle(failure(QueueOutcome::Reject, error, None))
     }
 
-    /// The job was not begun. The message is free again at once, and the try does not count.
+    /// The job was not begun. The message is available again at once, and the attempt does not count.
     pub fn release(self) -> Settled {
         self.settle(Outcome::plain(QueueOutcome::Release))
     }

@@ -1,4 +1,4 @@
-//! The calls of a member: one `Work` call to each server that is up.
+//! The calls of a worker: one `Work` call to each server that is up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::desk::{Desk, Link, Shared};
 use crate::cluster::{Address, ClusterMetadata, QueuesClient, Router};
 use crate::error::{CallError, QueueError};
 
-/// How often the member looks which servers are up.
+/// How often the worker looks which servers are up.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before a call is made again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// A lock is extended this many times in its length.
 const EXTENSIONS_PER_LOCK: u32 = 3;
 
-/// Keeps a link to each server, until the member is over or closed.
+/// Keeps a link to each server, until the worker is over or closed.
 pub(super) async fn keep_links(router: Arc<Router>, shared: Arc<Shared>) {
     let mut links = JoinSet::new();
     let looking = async {
@@ -63,7 +63,7 @@ pub(super) async fn keep_links(router: Arc<Router>, shared: Arc<Shared>) {
 
 fn note_end(shared: &Shared, error: CallError) {
     let mut desk = shared.desk.lock();
-    // A server that stops or fails gives other codes. The member waits for it, or for the next leader.
+    // A server that stops or fails gives other codes. The worker waits for it, or for the next leader.
     if error.is_callers_fault() || error.code == Code::ResourceExhausted && !desk.is_open {
         desk.failure.get_or_insert(error.into());
         shared.news.notify_waiters();

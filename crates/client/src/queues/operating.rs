@@ -73,7 +73,7 @@ pub struct QueueDefinition {
 pub struct QueueInfo {
     /// Its name, streams and settings.
     pub definition: QueueDefinition,
-    /// The members that are connected, or wait in a call.
+    /// The workers that are connected, or wait in a call.
     pub members: Vec<String>,
     /// Its partitions. Those of a queue with `reports` are the partitions of the reports.
     pub partitions: Vec<QueuePartitionInfo>,
@@ -91,15 +91,15 @@ pub struct QueuePartitionInfo {
     pub partition: PartitionId,
     /// The first offset that is not done.
     pub oldest: Offset,
-    /// The offsets that were never given. `None` if the leader has not answered.
+    /// The offsets that were never delivered. `None` if the leader has not answered.
     pub backlog: Option<u64>,
-    /// The messages that members hold.
+    /// The messages that workers hold.
     pub given: u64,
     /// The messages that wait for their retry.
     pub waiting: u64,
     /// The messages that wait for their copy in the dead letter stream.
     pub leaving: u64,
-    /// For how long the oldest of those three kinds has been open.
+    /// For how long the oldest of those three kinds has been pending.
     pub open_for: Duration,
     /// The messages that were acknowledged.
     pub acked: u64,
@@ -109,7 +109,7 @@ pub struct QueuePartitionInfo {
     pub dropped: u64,
     /// The messages that left the stream before they were done.
     pub missed: u64,
-    /// Why messages are not given or not copied.
+    /// Why messages are not delivered or not copied.
     pub trouble: Option<String>,
 }
 
@@ -177,7 +177,7 @@ pub struct DeadLetter {
     pub partition: PartitionId,
     /// The offset of its original.
     pub offset: Offset,
-    /// How often it was given.
+    /// How often it was delivered.
     pub tries: u32,
     /// `tries`, `rejected` or `report`.
     pub reason: String,
@@ -219,11 +219,12 @@ impl DeadLetters {
         self.go_on(response).map(|part| Some(part.gone))
     }
 
-    /// Gives the messages of the next part to their queue again, without tries. No other reader gets them. With
+    /// Redelivers the messages of the next part, with a delivery count of 0. No other reader gets them. With
     /// `publishes`, a letter whose original is gone is published to its stream, for all readers. `None` at the end.
     ///
     /// # Errors
-    /// As for [`Self::list_next`]. The code is `ResourceExhausted` while the queue has no room for more open messages.
+    /// As for [`Self::list_next`]. The code is `ResourceExhausted` while the queue has no room for more pending
+    /// messages.
     pub async fn replay_next(&mut self, publishes: bool) -> Result<Option<Replayed>, QueueError> {
         let Some(request) = self.request.clone() else { return Ok(None) };
         let call = |mut it: QueuesClient, request| async move { it.replay_dead_letters(request).await };
@@ -250,7 +251,7 @@ impl Client {
         self.put_queue(name, true, changes).await
     }
 
-    /// Changes a queue. Its members go on.
+    /// Changes a queue. Its workers go on.
     ///
     /// # Errors
     /// When the queue or one of its streams does not exist, or a setting is wrong.
@@ -316,7 +317,7 @@ impl Client {
     /// Makes all messages before a position done, and all later ones new.
     ///
     /// # Errors
-    /// When there is no such queue, or it has members.
+    /// When there is no such queue, or it has workers.
     pub async fn seek_queue(&self, name: &str, QueueSeek(to): QueueSeek) -> Result<QueueInfo, QueueError> {
         let call = |mut it: QueuesClient, request| async move { it.seek_queue(request).await };
         Ok(info(self.router().call_any(v1::SeekQueueRequest { queue: name.to_owned(), ..to }, call).await?.0))

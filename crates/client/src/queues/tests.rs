@@ -5,7 +5,7 @@ use liftbridge_proto::v1::{self, QueueOutcome};
 
 use super::*;
 
-/// A member that is connected to the servers `a` and `b`.
+/// A worker that is connected to the servers `a` and `b`.
 fn member(at_once: usize) -> Queue {
     let shared = Arc::new(Shared::new("q".to_owned(), "m".to_owned(), at_once));
     for server in ["a", "b"] {

@@ -53,15 +53,15 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Value, Refusal> {
 }
 
 fn summary(DescribedQueue { queue, workers, partitions, troubles }: &DescribedQueue) -> Value {
-    let of_partitions = partitions.iter().filter_map(|it| it.progress.trouble.as_ref());
+    let of_partitions = partitions.iter().filter_map(|row| row.progress.trouble.as_ref());
     json!({
         "name": queue.name.as_str(),
         "streams": Vec::from_iter(named_streams(queue)),
         "members": workers.len(),
-        "backlog": partitions.iter().map(|it| it.backlog).sum::<Option<u64>>().map(|sum| sum.to_string()),
-        "open": partitions.iter().map(|it| it.progress.pending_count()).sum::<u64>(),
-        "seconds": partitions.iter().map(|it| it.pending_for.as_secs()).max(),
-        "dead": partitions.iter().flat_map(|it| it.progress.head.totals.dead).sum::<u64>().to_string(),
+        "backlog": partitions.iter().map(|row| row.backlog).sum::<Option<u64>>().map(|sum| sum.to_string()),
+        "open": partitions.iter().map(|row| row.progress.pending_count()).sum::<u64>(),
+        "seconds": partitions.iter().map(|row| row.pending_for.as_secs()).max(),
+        "dead": partitions.iter().flat_map(|row| row.progress.head.totals.dead).sum::<u64>().to_string(),
         "troubles": Vec::from_iter(troubles.iter().chain(of_partitions).take(ROWS_MAX)),
     })
 }
@@ -94,7 +94,7 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// Moves a queue without members, as a group is moved.
+/// Moves a queue without workers, as a group is moved.
 pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<Value, Refusal> {
     let Call { broker, caller, .. } = call;
     let DescribedQueue { queue, partitions, .. } = caller.describe_queue(broker, call.text("queue")).await?;
@@ -109,6 +109,7 @@ pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<
     if current.is_empty() {
         return Err(failed("the queue does not read this stream or partition"));
     }
+
     let question = caller.ask(Need::on(Action::Subscribe, &request.stream))?;
     let moves =
         broker.queues().plan_seek(&question, &request.stream, &current, request.position()?, request.mode()).await?;
@@ -121,9 +122,13 @@ pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<
 
 /// The oldest dead letters that wait for a replay.
 pub(super) async fn dead_letters(call: &Call<'_>) -> Result<Value, Refusal> {
-    let (mut letters, mut next) = (Vec::new(), Some(DeadLetterCursor::default()));
+    let mut letters = Vec::new();
+    let mut next = Some(DeadLetterCursor::default());
     for _ in 0..PARTS_MAX {
-        let Some(from) = next.filter(|_| letters.len() < ROWS_MAX) else { break };
+        let Some(from) = next else { break };
+        if letters.len() >= ROWS_MAX {
+            break;
+        }
         let part =
             call.caller.dead_letters(&call.broker, call.text("queue"), DeadLetterFilter::default(), from).await?;
         letters.extend(part.letters.iter().take(ROWS_MAX + 1).map(letter));
@@ -152,9 +157,8 @@ pub(super) async fn replay(call: &Call<'_>, ReplayPart { queue, from }: ReplayPa
     let queue = call.caller.find_queue(&call.broker, &queue).await?;
     let letters = ReadDeadLetters { queue, filter: DeadLetterFilter::default(), from };
     let done = call.caller.replay(&call.broker, Replay { letters, publishes: false }).await?;
-    Ok(
-        json!({ "replayed": done.replayed_count, "gone": done.letters.len(), "next": done.next.map(DeadLetterCursorText::of) }),
-    )
+    let next = done.next.map(DeadLetterCursorText::of);
+    Ok(json!({ "replayed": done.replayed_count, "gone": done.letters.len(), "next": next }))
 }
 
 impl DeadLetterCursorText {
@@ -163,7 +167,7 @@ impl DeadLetterCursorText {
     }
 
     fn parse(self) -> Result<DeadLetterCursor, Refusal> {
-        let wrong = || failed("`from` is no place in the dead letter stream");
+        let wrong = || failed("`from` is no position in the dead letter stream");
         let offset = |text: String| text.parse().map(Offset::new).map_err(|_| wrong());
         Ok(DeadLetterCursor {
             partition: PartitionId::new(self.partition).ok_or_else(wrong)?,

@@ -47,11 +47,13 @@ async fn offsets_of(
     for QueuePartition { stream, progress, backlog, .. } in described {
         let partition_index = progress.head.id.stream_partition.partition.to_wire();
         let lag = backlog.and_then(|backlog| i64::try_from(backlog + progress.pending_count()).ok()).unwrap_or(-1);
-        let (start_offset, leader_epoch) = (kafka_offset(progress.oldest), kafka_epoch(progress.head.leader_epoch));
+        let start_offset = kafka_offset(progress.oldest);
+        let leader_epoch = kafka_epoch(progress.head.leader_epoch);
         let partition =
             describe::ResponsePartition { partition_index, start_offset, leader_epoch, lag, ..Default::default() };
         known.entry(stream.to_string()).or_default().insert(partition_index, partition);
     }
+
     let all = || {
         let seen = known.iter().filter(|(name, _)| client.sees(name));
         seen.map(|(name, it)| describe::RequestTopic {
@@ -61,14 +63,14 @@ async fn offsets_of(
         .collect()
     };
     let topic = |describe::RequestTopic { topic_name, partitions }| {
-        let (stream, own) = (client.topic(&topic_name).ok(), known.get(&topic_name));
-        let partition = |partition_index| match own.and_then(|own| own.get(&partition_index)) {
-            _ if !client.sees(&topic_name) => describe::ResponsePartition {
-                partition_index,
-                error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-                ..Default::default()
-            },
-            known => known.cloned().unwrap_or(describe::ResponsePartition { partition_index, ..Default::default() }),
+        let stream = client.topic(&topic_name).ok();
+        let own = known.get(&topic_name);
+        let partition = |partition_index| {
+            let empty = describe::ResponsePartition { partition_index, ..Default::default() };
+            if !client.sees(&topic_name) {
+                return describe::ResponsePartition { error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, ..empty };
+            }
+            own.and_then(|own| own.get(&partition_index)).cloned().unwrap_or(empty)
         };
         let partitions = partitions.into_iter().map(partition).collect();
         let topic_id = stream.map(|stream| client.context.topic_ids.of(stream.id)).unwrap_or_default();
@@ -77,7 +79,7 @@ async fn offsets_of(
     Ok(asked.unwrap_or_else(all).into_iter().map(topic).collect())
 }
 
-/// The queue of a share group that has no members through any listener. `None` if the group does not exist.
+/// The queue of a share group that has no workers through any listener. `None` if the group does not exist.
 async fn empty_group(client: &Client, group: &str) -> Result<Option<Arc<Queue>>, Failure> {
     let Some(queue) = find(client, group).await? else { return Ok(None) };
     if client.context.share_groups.members.lock().group(group, Instant::now()).is_some() {
@@ -88,7 +90,9 @@ async fn empty_group(client: &Client, group: &str) -> Result<Option<Arc<Queue>>,
 }
 
 pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _version: i16) -> alter::Response {
-    let (mut responses, mut topics, mut offsets) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut responses = Vec::new();
+    let mut topics = Vec::new();
+    let mut offsets = BTreeMap::new();
     for alter::RequestTopic { topic_name, partitions } in request.topics {
         consume_budget().await;
         let stream = client.topic(&topic_name);
@@ -100,19 +104,20 @@ pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _ver
                     partition: partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?,
                 })
             });
-            offsets.extend(
-                stream_partition
-                    .iter()
-                    .map(|stream_partition| (*stream_partition, Offset::new(start_offset.try_into().unwrap_or(0)))),
-            );
+            if let Ok(stream_partition) = &stream_partition {
+                offsets.insert(*stream_partition, Offset::new(start_offset.try_into().unwrap_or(0)));
+            }
             let (error_code, error_message) = Failure::fields(&stream_partition);
             alter::ResponsePartition { partition_index, error_code, error_message }
         };
         let partitions = Vec::from_iter(partitions.into_iter().map(&mut partition));
-        topics.extend(partitions.iter().any(|it| it.error_code == ErrorCode::NONE).then(|| topic_name.clone()));
+        if partitions.iter().any(|partition| partition.error_code == ErrorCode::NONE) {
+            topics.push(topic_name.clone());
+        }
         let topic_id = stream.map(|stream| client.context.topic_ids.of(stream.id)).unwrap_or_default();
         responses.push(alter::ResponseTopic { topic_name, topic_id, partitions });
     }
+
     let moving = async {
         admit_member(client, &request.group_id)?;
         empty_group(client, &request.group_id).await?;
@@ -142,14 +147,17 @@ pub(super) async fn delete_offsets(client: &Client, request: delete::Request, _v
                 || Failure::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the group has no offsets in the topic");
             let stream = client.topic(&topic_name);
             let stream =
-                stream.and_then(|it| queue.streams.contains_key(&it.name).then_some(it).ok_or_else(no_offsets));
+                stream.and_then(
+                    |stream| if queue.streams.contains_key(&stream.name) { Ok(stream) } else { Err(no_offsets()) },
+                );
             let (error_code, error_message) = Failure::fields(&stream);
             let topic_id = stream.map(|stream| client.context.topic_ids.of(stream.id)).unwrap_or_default();
             delete::ResponseTopic { topic_name, topic_id, error_code, error_message }
         };
         let responses = Vec::from_iter(request.topics.into_iter().map(topic));
         let removed = responses.iter().filter(|it| it.error_code == ErrorCode::NONE).map(|it| it.topic_name.clone());
-        let (name, streams) = (request.group_id.clone(), StreamsChange::Remove(removed.collect()));
+        let name = request.group_id.clone();
+        let streams = StreamsChange::Remove(removed.collect());
         let change = PutQueue { name, mode: PutQueueMode::Existing, settings: BTreeMap::new(), streams };
         client.caller.put_queue(client.broker(), &change, false).await?;
         Ok(responses)

@@ -38,21 +38,21 @@ pub(super) async fn acknowledge(
     _version: i16,
 ) -> acknowledge::Response {
     let acknowledge::Request { group_id, member_id, share_session_epoch: epoch, is_renew_ack, topics } = request;
-    let visit = match epoch {
+    let session = match epoch {
         OPEN_EPOCH => Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH.into()),
         _ => SessionRequest::begin(client, group_id, member_id, epoch).await,
     };
-    let (error_code, error_message) = Failure::fields(&visit);
-    let Ok(visit) = visit else { return acknowledge::Response { error_code, error_message, ..Default::default() } };
-    let stored = acks::apply(client, &visit, &topics, is_renew_ack);
-    visit.end(epoch);
+    let (error_code, error_message) = Failure::fields(&session);
+    let Ok(session) = session else { return acknowledge::Response { error_code, error_message, ..Default::default() } };
+    let stored = acks::apply(client, &session, &topics, acks::Renewals::of(is_renew_ack));
+    session.end(epoch);
     let partition = |partition_index, outcome| {
         let (error_code, error_message) = Failure::fields(&outcome);
         acknowledge::PartitionData { partition_index, error_code, error_message, ..Default::default() }
     };
     let responses =
         by_topic(stored.await, partition, |topic_id, partitions| acknowledge::TopicResponse { topic_id, partitions });
-    acknowledge::Response { acquisition_lock_timeout_ms: visit.lock_ms(), responses, ..Default::default() }
+    acknowledge::Response { acquisition_lock_timeout_ms: session.lock_ms(), responses, ..Default::default() }
 }
 
 pub(super) async fn fetch(client: &mut Client, request: Request) -> Response {
@@ -63,84 +63,91 @@ pub(super) async fn fetch(client: &mut Client, request: Request) -> Response {
 }
 
 async fn acknowledge_and_take(client: &mut Client, mut request: Request) -> Result<Response, Failure> {
-    let (epoch, mut partitions) = (request.share_session_epoch, BTreeMap::<TopicIdPartition, PartitionData>::new());
-    let has_acks = request.topics.iter().flat_map(|it| &it.partitions).any(|it| !it.acknowledgement_batches.is_empty());
+    let epoch = request.share_session_epoch;
+    let mut partitions = BTreeMap::<TopicIdPartition, PartitionData>::new();
+    let has_acks = request.topics.iter().any(acks::has_acks);
     let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     if epoch == OPEN_EPOCH && has_acks || request.is_renew_ack && limits != [0; 4] {
         let text = "a request that opens a session has no acks, and one that renews fetches nothing";
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, text));
     }
-    let visit = SessionRequest::begin(client, request.group_id.take(), request.member_id.take(), epoch).await?;
-    let stored = acks::apply(client, &visit, &request.topics, request.is_renew_ack);
-    visit.end(epoch);
-    let errors = if epoch == CLOSE_EPOCH { BTreeMap::new() } else { visit.choose_partitions(client, &request)? };
+
+    let session = SessionRequest::begin(client, request.group_id.take(), request.member_id.take(), epoch).await?;
+    let stored = acks::apply(client, &session, &request.topics, acks::Renewals::of(request.is_renew_ack));
+    session.end(epoch);
+    let errors = if epoch == CLOSE_EPOCH { BTreeMap::new() } else { session.choose_partitions(client, &request)? };
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
-    let end = Instant::now() + wait.min(if errors.is_empty() { WAIT_MAX } else { ERROR_WAIT_MAX });
-    let handouts = if epoch == CLOSE_EPOCH { Vec::new() } else { take(client, &visit, &request, end).await? };
+    let deadline = Instant::now() + wait.min(if errors.is_empty() { WAIT_MAX } else { ERROR_WAIT_MAX });
+    let deliveries = if epoch == CLOSE_EPOCH { Vec::new() } else { take(client, &session, &request, deadline).await? };
     for (named, outcome) in stored.await {
         let partition = partitions.entry(named).or_default();
         (partition.acknowledge_error_code, partition.acknowledge_error_message) = Failure::fields(&outcome);
     }
-    errors.into_iter().for_each(|(named, code)| partitions.entry(named).or_default().error_code = code);
-    for handout in handouts {
+
+    for (named, code) in errors {
+        partitions.entry(named).or_default().error_code = code;
+    }
+    for delivery in deliveries {
         let named = (
-            client.context.topic_ids.of(handout.stream_partition.stream),
-            handout.stream_partition.partition.to_wire(),
+            client.context.topic_ids.of(delivery.stream_partition.stream),
+            delivery.stream_partition.partition.to_wire(),
         );
-        add(partitions.entry(named).or_default(), &handout);
+        add(partitions.entry(named).or_default(), &delivery);
     }
     let partition = |partition_index, data| PartitionData { partition_index, ..data };
     let responses = by_topic(partitions, partition, |topic_id, partitions| TopicResponse { topic_id, partitions });
-    Ok(Response { acquisition_lock_timeout_ms: visit.lock_ms(), responses, ..Response::default() })
+    Ok(Response { acquisition_lock_timeout_ms: session.lock_ms(), responses, ..Response::default() })
 }
 
 /// The records for the response, by partition and offset.
 async fn take(
     client: &mut Client,
-    visit: &SessionRequest,
+    session: &SessionRequest,
     request: &Request,
-    end: Instant,
+    deadline: Instant,
 ) -> Result<Vec<Delivery>, Failure> {
     let quota = client.caller.quota(Limit::Fetch).and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
     let bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(quota).min(RESPONSE_BYTES_MAX);
     let takes_whole_batches = request.share_acquire_mode != RECORD_LIMIT_MODE;
-    let (want, debt) = (
-        TakeLimits { count: request.max_records.try_into().unwrap_or(0), bytes, takes_whole_batches },
-        client.fetched.settle(),
-    );
+    let want = TakeLimits { count: request.max_records.try_into().unwrap_or(0), bytes, takes_whole_batches };
+    let debt = client.fetched.settle();
     let taking = async {
         // The locks begin after the delay of the quota. No delay goes into the response, where it would hold up acks.
-        if want.count == 0 || want.bytes == 0 || timeout_at(end, OptionFuture::from(debt)).await.is_err() {
-            sleep_until(end).await;
+        if want.count == 0 || want.bytes == 0 || timeout_at(deadline, OptionFuture::from(debt)).await.is_err() {
+            sleep_until(deadline).await;
             return Ok(Vec::new());
         }
-        visit.worker.take(want, end.saturating_duration_since(Instant::now())).await
+        session.worker.take(want, deadline.saturating_duration_since(Instant::now())).await
     };
-    let mut handouts = match client.context.stopping.run_until_cancelled(taking).await {
+    let mut deliveries = match client.context.stopping.run_until_cancelled(taking).await {
         Some(Err(error @ (QueueError::NotFound(_) | QueueError::Unavailable(_)))) => {
-            visit.close(LeaveReason::Closed);
+            session.close(LeaveReason::Closed);
             return Err(Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error));
         }
         taken => taken.transpose()?.unwrap_or_default(),
     };
+
     // The client may have lost a right while it waited. Its next request is told so.
-    let may_have = |it: &Delivery| {
-        client.caller.may(Need::on(Action::JoinConsumerGroup, visit.queue.name.as_str()))
-            && visit
+    let may_have = |delivery: &Delivery| {
+        client.caller.may(Need::on(Action::JoinConsumerGroup, session.queue.name.as_str()))
+            && session
                 .worker
-                .route(it.stream_partition)
-                .is_some_and(|it| client.caller.may(Need::on(Action::Subscribe, it.stream.as_str())))
+                .route(delivery.stream_partition)
+                .is_some_and(|route| client.caller.may(Need::on(Action::Subscribe, route.stream.as_str())))
     };
+
     // As with Kafka, the first response has one partition. So members that start together each get some records.
-    let only = handouts.first().map(|it| it.stream_partition).filter(|_| request.share_session_epoch == OPEN_EPOCH);
-    let goes_back = |it: &mut Delivery| !may_have(it) || only.is_some_and(|only| only != it.stream_partition);
-    for Delivery { stream_partition, offsets, serial, .. } in handouts.extract_if(.., goes_back) {
+    let is_first_response = request.share_session_epoch == OPEN_EPOCH;
+    let only = if is_first_response { deliveries.first().map(|first| first.stream_partition) } else { None };
+    let goes_back =
+        |delivery: &mut Delivery| !may_have(delivery) || only.is_some_and(|only| only != delivery.stream_partition);
+    for Delivery { stream_partition, offsets, serial, .. } in deliveries.extract_if(.., goes_back) {
         let release = |offsets| Settlement { stream_partition, offsets, serial, verdict: Verdict::Release };
-        drop(visit.worker.settle(&Vec::from_iter(offsets.into_iter().map(release))));
+        drop(session.worker.settle(&Vec::from_iter(offsets.into_iter().map(release))));
     }
-    client.fetched.owe(handouts.iter().map(|handout| handout.uncompressed_bytes() as u64).sum());
-    handouts.sort_by_key(|handout| (handout.stream_partition, handout.batch.header().base_offset));
-    Ok(handouts)
+    client.fetched.owe(deliveries.iter().map(|delivery| delivery.uncompressed_bytes() as u64).sum());
+    deliveries.sort_by_key(|delivery| (delivery.stream_partition, delivery.batch.header().base_offset));
+    Ok(deliveries)
 }
 
 /// Records that cannot be converted are left out. Their locks end, and they count as failed.
@@ -164,6 +171,8 @@ fn by_topic<V, P, T>(
     topic: impl Fn(Uuid, Vec<P>) -> T,
 ) -> Vec<T> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
-    values.into_iter().for_each(|((id, index), value)| topics.entry(id).or_default().push(partition(index, value)));
+    for ((id, index), value) in values {
+        topics.entry(id).or_default().push(partition(index, value));
+    }
     topics.into_iter().map(|(id, partitions)| topic(id, partitions)).collect()
 }

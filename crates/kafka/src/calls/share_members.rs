@@ -52,9 +52,10 @@ pub(super) fn not_found(group: &str) -> Failure {
     Failure::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group} not found."))
 }
 
-/// Makes a share group, or gives it further topics.
+/// Makes a share group, or adds topics to it.
 pub(super) async fn add_topics(client: &Client, group: &str, topics: Vec<String>) -> Result<Arc<Queue>, Failure> {
-    let (name, streams) = (group.to_owned(), StreamsChange::Add(topics));
+    let name = group.to_owned();
+    let streams = StreamsChange::Add(topics);
     let request = PutQueue { name, mode: PutQueueMode::ShareGroup, settings: Default::default(), streams };
     Ok(client.caller.put_queue(client.broker(), &request, false).await?)
 }
@@ -73,7 +74,7 @@ async fn apply_heartbeat(
     let Request { group_id: group, member_id: id, member_epoch: epoch, rack_id, subscribed_topic_names: named } =
         request;
     admit_member(client, &group)
-        .map_err(|it| if it == ErrorCode::INVALID_GROUP_ID { ErrorCode::INVALID_REQUEST } else { it })?;
+        .map_err(|error| if error == ErrorCode::INVALID_GROUP_ID { ErrorCode::INVALID_REQUEST } else { error })?;
     let rules = [
         (id.trim().is_empty() || id.len() > NAME_BYTES_MAX, "the member's id has 1 to 200 bytes"),
         (epoch < LEAVE_EPOCH, "the member's epoch must be at least -1"),
@@ -85,7 +86,8 @@ async fn apply_heartbeat(
     if !named.iter().flatten().all(|name| client.sees(name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
-    let (queue, share_groups) = (find(client, &group).await?, &client.context.share_groups);
+    let queue = find(client, &group).await?;
+    let share_groups = &client.context.share_groups;
     let before = match epoch {
         JOIN_EPOCH => None,
         LEAVE_EPOCH => {
@@ -94,7 +96,8 @@ async fn apply_heartbeat(
         }
         _ => Some(share_groups.members.lock().member(&group, &id, epoch, Instant::now())?.beat.clone()),
     };
-    let (names_topics, rack_id) = (named.is_some(), rack_id.or_else(|| before.as_ref()?.rack_id.clone()));
+    let names_topics = named.is_some();
+    let rack_id = rack_id.or_else(|| before.as_ref()?.rack_id.clone());
     let topics = named.or(before.map(|before| before.topics)).unwrap_or_default();
     let topics = Vec::from_iter(BTreeSet::from_iter(topics));
     let found = Vec::from_iter(topics.iter().filter_map(|name| client.find(name)));
@@ -103,17 +106,19 @@ async fn apply_heartbeat(
     let queue = match queue.filter(|queue| queue.is_share_group && added.is_empty()) {
         Some(queue) => queue,
         // A topic that was deleted meanwhile is left out by the next heartbeat.
-        None => add_topics(client, &group, added).await.map_err(|it| match it.code {
+        None => add_topics(client, &group, added).await.map_err(|error| match error.code {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into(),
-            _ => it,
+            _ => error,
         })?,
     };
     let times = SHARE_TIMES.of(Some(&queue), &client.context.config.groups);
-    let assigned =
-        Vec::from_iter(found.iter().map(|it| (StreamId::new(it.stream_id.cast_unsigned()), it.partition_count)));
+    let assigned = Vec::from_iter(
+        found.iter().map(|topic| (StreamId::new(topic.stream_id.cast_unsigned()), topic.partition_count)),
+    );
     let session_deadline = Instant::now() + Duration::from_millis(times.session_ms.unsigned_abs().into());
     let beat = Heartbeat { client_id, host, rack_id, topics, assigned: assigned.clone(), session_deadline };
-    let (memory, owner) = (&share_groups.memory, Some(client.caller.owner()));
+    let memory = &share_groups.memory;
+    let owner = Some(client.caller.owner());
     let claim = memory.try_take(owner, beat.bytes() + group.len() + id.len());
     let claim = claim.ok_or_else(|| Failure::new(ErrorCode::GROUP_MAX_SIZE_REACHED, memory.refuse(owner)))?;
     let heard = share_groups.members.lock().apply_heartbeat(&group, &id, epoch, beat, claim);
@@ -157,11 +162,12 @@ pub(super) async fn describe(client: &Client, request: describe::Request, _versi
 
 /// As in Kafka, a topic that the client may not see hides the whole group.
 fn described(client: &Client, id: &str) -> Result<DescribedGroup, Failure> {
-    let (mut all, mut members) = (client.context.share_groups.members.lock(), Vec::new());
+    let mut all = client.context.share_groups.members.lock();
+    let mut members = Vec::new();
     let group = all.group(id, Instant::now());
     for (member_id, member) in group.iter().flat_map(|group| &group.members) {
-        let (Heartbeat { client_id, host, rack_id, topics, assigned, .. }, mut topic_partitions) =
-            (member.beat.clone(), Vec::new());
+        let Heartbeat { client_id, host, rack_id, topics, assigned, .. } = member.beat.clone();
+        let mut topic_partitions = Vec::new();
         for (stream, count) in assigned {
             let topic_id = client.context.topic_ids.of(stream);
             let topic_name = match client.topic_by_id(topic_id) {
@@ -180,7 +186,9 @@ fn described(client: &Client, id: &str) -> Result<DescribedGroup, Failure> {
             assignment: describe::Assignment { topic_partitions },
         });
     }
-    let (group_epoch, assignor_name) = (group.map_or(0, |group| group.epoch), "simple".to_owned());
+
+    let group_epoch = group.map_or(0, |group| group.epoch);
+    let assignor_name = "simple".to_owned();
     let group_state = state_name(group.is_some());
     Ok(DescribedGroup {
         group_state,
@@ -195,7 +203,8 @@ fn described(client: &Client, id: &str) -> Result<DescribedGroup, Failure> {
 /// The share groups that this server coordinates, and that the client may describe.
 pub(super) fn listed(client: &Client) -> impl Iterator<Item = ListedGroup> {
     let kafka = client.broker().kafka();
-    let (led, groups) = (kafka.led_group_partitions(), kafka.stream(KAFKA_GROUPS));
+    let led = kafka.led_group_partitions();
+    let groups = kafka.stream(KAFKA_GROUPS);
     // Before the first request for a coordinator, there are none. One server lists all queues then.
     let is_first =
         groups.is_none() && kafka.nodes().iter().find(|it| it.is_live).is_some_and(|it| it.id == *client.broker().id());
@@ -206,7 +215,8 @@ pub(super) fn listed(client: &Client) -> impl Iterator<Item = ListedGroup> {
     shown.filter(move |id| is_own(id) && client.caller.may(Need::on(Action::DescribeConsumerGroups, id))).map(
         |group_id| {
             let has_members = client.context.share_groups.members.lock().group(&group_id, Instant::now()).is_some();
-            let (protocol_type, group_type) = (GROUP_TYPE.to_owned(), GROUP_TYPE.to_owned());
+            let protocol_type = GROUP_TYPE.to_owned();
+            let group_type = GROUP_TYPE.to_owned();
             ListedGroup { group_id, protocol_type, group_state: state_name(has_members), group_type }
         },
     )

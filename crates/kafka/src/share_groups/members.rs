@@ -82,7 +82,10 @@ impl Members {
     pub(crate) fn member(&mut self, group: &str, id: &str, epoch: i32, now: Instant) -> Result<&Member, ErrorCode> {
         let member =
             self.group(group, now).and_then(|group| group.members.get(id)).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        [member.epoch, member.previous_epoch].contains(&epoch).then_some(member).ok_or(ErrorCode::FENCED_MEMBER_EPOCH)
+        if epoch != member.epoch && epoch != member.previous_epoch {
+            return Err(ErrorCode::FENCED_MEMBER_EPOCH);
+        }
+        Ok(member)
     }
 
     /// Takes a heartbeat whose epoch is checked. One with the epoch 0 joins.
@@ -95,9 +98,9 @@ impl Members {
         memory: Claim,
     ) -> HeartbeatResult {
         let group = self.groups.entry(group.to_owned()).or_default();
-        let before = group.members.remove(id).filter(|_| epoch > 0);
+        let before = group.members.remove(id);
         let (present, previous_epoch) = match before {
-            Some(before) if before.beat.assigned == beat.assigned => (before.epoch, before.previous_epoch),
+            Some(before) if epoch > 0 && before.beat.assigned == beat.assigned => (before.epoch, before.previous_epoch),
             _ => {
                 group.epoch = group.epoch.checked_add(1).unwrap_or(1);
                 (group.epoch, epoch)
@@ -120,16 +123,16 @@ mod tests {
 
     #[test]
     fn a_member_learns_of_added_partitions_even_if_an_answer_is_lost_and_ends_when_it_is_silent() {
-        let (groups, mut members, now) = (ShareGroups::new(), Members::default(), Instant::now());
+        let groups = ShareGroups::new();
+        let mut members = Members::default();
+        let now = Instant::now();
         let mut apply_heartbeat = |epoch, partitions| {
-            let ((client_id, host, rack_id, topics), assigned) =
-                (Default::default(), vec![(StreamId::new(1), partitions)]);
             let beat = Heartbeat {
-                client_id,
-                host,
-                rack_id,
-                topics,
-                assigned,
+                client_id: String::new(),
+                host: String::new(),
+                rack_id: None,
+                topics: Vec::new(),
+                assigned: vec![(StreamId::new(1), partitions)],
                 session_deadline: now + Duration::from_secs(45),
             };
             let HeartbeatResult { epoch, needs_assignment } =

@@ -1,4 +1,4 @@
-//! The share sessions on this server. Each is a member of its group's queue, and ends with the connection that has
+//! The share sessions on this server. Each is a worker of its group's queue, and ends with the connection that has
 //! opened it. Its requests may come by other connections of the same client.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,9 @@ impl Sessions {
 
     pub(crate) fn remove(&mut self, key: &SessionKey) -> Option<ShareSession> {
         let session = self.by_key.remove(key)?;
-        self.by_connection.get_mut(&session.connection).map(|keys| keys.remove(key));
+        if let Some(keys) = self.by_connection.get_mut(&session.connection) {
+            keys.remove(key);
+        }
         Some(session)
     }
 

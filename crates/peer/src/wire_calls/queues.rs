@@ -56,7 +56,8 @@ impl WireCall for Take {
 
     wire! { QueueTakeRequest -> QueueAnswer;
         |Self { queue, version, owner, limit, bytes_max, wait, holds_others }| {
-            let (owner, bytes_max) = (owner.map(|owner| owner.as_str().to_owned()), bytes_max as u64);
+            let owner = owner.map(|owner| owner.as_str().to_owned());
+            let bytes_max = bytes_max as u64;
             v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms: millis(wait), holds_others }
         };
         |answer| answer.map_or_else(refused, |handouts| QueueAnswer {
@@ -64,7 +65,8 @@ impl WireCall for Take {
             ..QueueAnswer::default()
         });
         |_, v1::QueueTakeRequest { queue, version, owner, limit, bytes_max, wait_ms, holds_others }| {
-            let (owner, bytes_max) = (owner.as_deref().and_then(Owner::parse), bytes_max.try_into().unwrap_or(usize::MAX));
+            let owner = owner.as_deref().and_then(Owner::parse);
+            let bytes_max = bytes_max.try_into().unwrap_or(usize::MAX);
             Ok(Self { queue, version, owner, limit, bytes_max, wait: Duration::from_millis(wait_ms), holds_others })
         };
         |wire| unless_refused(wire, |wire| all(wire.handouts, delivery));
@@ -81,7 +83,9 @@ impl WireCall for SettleTickets {
             v1::QueueSettleRequest { queue, settlements: settlements.into_iter().map(wire_settlement).collect() }
         };
         |outcomes| {
-            let result = |it: RangeResult| v1::RangeResult { over: wire_spans(it.expired), is_in_doubt: it.is_in_doubt };
+            let result = |RangeResult { expired, is_in_doubt }| {
+                v1::RangeResult { over: wire_spans(expired), is_in_doubt }
+            };
             QueueAnswer { results: outcomes.into_iter().map(result).collect(), ..QueueAnswer::default() }
         };
         |_, wire| Ok(Self { queue: wire.queue, settlements: all(wire.settlements, settlement)? });
@@ -101,7 +105,10 @@ impl WireCall for AskProgress {
             QueueAnswer { progress, members: workers, trouble, ..QueueAnswer::default() }
         };
         |_, v1::QueueProgressRequest { queue, wakes: activates }| Ok(Self { queue, activates });
-        |wire| Ok(LeaderProgress { partitions: all(wire.progress, progress)?, workers: wire.members, trouble: wire.trouble });
+        |wire| {
+            let partitions = all(wire.progress, progress)?;
+            Ok(LeaderProgress { partitions, workers: wire.members, trouble: wire.trouble })
+        };
     }
 
     fn share(&self) -> Share<'_, Self::Answer> {
@@ -116,14 +123,19 @@ impl WireCall for ChangePartition {
                 PartitionChange::Seek(offset) => (Some(offset.get()), Vec::new()),
                 PartitionChange::Redeliver(originals) => (None, wire_originals(originals)),
             };
-            let (stream_id, partition) = (stream_partition.stream.get(), stream_partition.partition.get());
+            let stream_id = stream_partition.stream.get();
+            let partition = stream_partition.partition.get();
             v1::QueueChangeRequest { queue, version, stream_id, partition, seek, originals }
         };
-        |answer| answer.map_or_else(refused, |it| QueueAnswer { gone: wire_originals(it.gone), ..QueueAnswer::default() });
+        |answer| answer.map_or_else(refused, |changed| QueueAnswer {
+            gone: wire_originals(changed.gone),
+            ..QueueAnswer::default()
+        });
         |_, wire| {
             let redeliver = || PartitionChange::Redeliver(originals(wire.originals));
             let change = wire.seek.map(Offset::new).map_or_else(redeliver, PartitionChange::Seek);
-            Ok(Self { queue: wire.queue, version: wire.version, stream_partition: stream_partition(wire.stream_id, wire.partition)?, change })
+            let stream_partition = stream_partition(wire.stream_id, wire.partition)?;
+            Ok(Self { queue: wire.queue, version: wire.version, stream_partition, change })
         };
         |wire| unless_refused(wire, |wire| Ok(PartitionChanged { gone: originals(wire.gone) }));
     }
@@ -221,8 +233,9 @@ fn spans(wires: Vec<v1::OffsetSpan>) -> Vec<Range<Offset>> {
 fn wire_delivery(
     Delivery { stream_partition, batch, offsets, tries, serial, is_suspect }: Delivery,
 ) -> v1::QueueHandout {
-    let (stream_id, partition, batch) =
-        (stream_partition.stream.get(), stream_partition.partition.get(), batch.bytes().clone());
+    let stream_id = stream_partition.stream.get();
+    let partition = stream_partition.partition.get();
+    let batch = batch.bytes().clone();
     v1::QueueHandout {
         stream_id,
         partition,
@@ -252,8 +265,11 @@ fn wire_settlement(Settlement { stream_partition, offsets, serial, verdict }: Se
         Verdict::Reject { error, .. } => (error, None),
         Verdict::Ack | Verdict::Extend | Verdict::Release => (String::new(), None),
     };
-    let (stream_id, partition) = (stream_partition.stream.get(), stream_partition.partition.get());
-    let (start, end, delay_ms) = (offsets.start.get(), offsets.end.get(), delay.map(millis));
+    let stream_id = stream_partition.stream.get();
+    let partition = stream_partition.partition.get();
+    let start = offsets.start.get();
+    let end = offsets.end.get();
+    let delay_ms = delay.map(millis);
     v1::QueueSettlement { stream_id, partition, start, end, serial, verdict: name, error, delay_ms }
 }
 
@@ -268,12 +284,18 @@ fn settlement(wire: v1::QueueSettlement) -> Result<Settlement, Malformed> {
 }
 
 fn wire_originals(originals: Vec<OriginalMessage>) -> Vec<v1::QueueOriginal> {
-    originals.into_iter().map(|it| v1::QueueOriginal { offset: it.offset.get(), time: it.time.as_nanos() }).collect()
+    originals
+        .into_iter()
+        .map(|original| v1::QueueOriginal { offset: original.offset.get(), time: original.time.as_nanos() })
+        .collect()
 }
 
 fn originals(wires: Vec<v1::QueueOriginal>) -> Vec<OriginalMessage> {
     wires
         .into_iter()
-        .map(|it| OriginalMessage { offset: Offset::new(it.offset), time: Timestamp::from_nanos(it.time) })
+        .map(|original| OriginalMessage {
+            offset: Offset::new(original.offset),
+            time: Timestamp::from_nanos(original.time),
+        })
         .collect()
 }

@@ -68,8 +68,9 @@ impl ApiService {
     async fn on_settle(&self, call: Call<v1::SettleRequest>) -> Result<v1::SettleResponse, Status> {
         let (caller, v1::SettleRequest { queue, outcomes }) = call.into_parts();
         let used = caller.use_queue(&self.broker, &queue).await.map_err(refused)?;
-        let verdict =
-            |it: &v1::TicketOutcome| Ok((it.ticket.parse()?, convert::verdict(it.outcome(), &it.error, it.delay_ms)?));
+        let verdict = |wire: &v1::TicketOutcome| {
+            Ok((wire.ticket.parse()?, convert::verdict(wire.outcome(), &wire.error, wire.delay_ms)?))
+        };
         let verdicts = outcomes.iter().map(verdict).collect::<Result<_, QueueError>>().map_err(refused)?;
         let results = self.broker.queues().settle(&used, verdicts).await.map_err(refused)?;
         Ok(v1::SettleResponse { results: results.into_iter().map(convert::settle_result).collect() })
@@ -120,8 +121,9 @@ impl ApiService {
             },
             None => return Err(status::invalid(&"the request names no position")),
         });
-        let (queue, stream) = (caller.find_queue(&self.broker, &queue).await.map_err(refused)?, Some(stream));
-        let request = SeekQueue { queue: queue.clone(), stream: stream.filter(|it| !it.is_empty()), partition, to };
+        let queue = caller.find_queue(&self.broker, &queue).await.map_err(refused)?;
+        let stream = if stream.is_empty() { None } else { Some(stream) };
+        let request = SeekQueue { queue: queue.clone(), stream, partition, to };
         caller.seek_queue(&self.broker, request).await.map_err(refused)?;
         // A client that may move a queue may see where it is.
         self.broker.queues().describe(&Authorized::internal(()), queue).await.map(convert::described).map_err(refused)
@@ -132,7 +134,8 @@ impl ApiService {
         call: Call<v1::DeadLettersRequest>,
     ) -> Result<v1::DeadLettersResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let (filter, from) = (convert::filter(&wire)?, convert::dead_letter_cursor(wire.from)?);
+        let filter = convert::filter(&wire)?;
+        let from = convert::dead_letter_cursor(wire.from)?;
         caller.dead_letters(&self.broker, &wire.queue, filter, from).await.map(convert::dead_letters).map_err(refused)
     }
 
@@ -141,7 +144,8 @@ impl ApiService {
         call: Call<v1::DeadLettersRequest>,
     ) -> Result<v1::DeadLettersResponse, Status> {
         let (caller, wire) = call.into_parts();
-        let (filter, from) = (convert::filter(&wire)?, convert::dead_letter_cursor(wire.from)?);
+        let filter = convert::filter(&wire)?;
+        let from = convert::dead_letter_cursor(wire.from)?;
         let queue = caller.find_queue(&self.broker, &wire.queue).await.map_err(refused)?;
         let request = Replay { letters: ReadDeadLetters { queue, filter, from }, publishes: wire.publishes };
         caller.replay(&self.broker, request).await.map(convert::dead_letters).map_err(refused)

@@ -15,7 +15,7 @@ use crate::values;
 const SHOWN_CHARACTERS_MAX: usize = 60;
 /// The most letters that a replay names because their original is gone.
 const NAMED_MAX: usize = 100;
-/// How long a replay waits for members to make room, and how often it looks.
+/// How long a replay waits for workers to make room, and how often it looks.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_millis(500);
 
@@ -90,8 +90,11 @@ struct ReplayView {
 impl Letters {
     fn filter(&self) -> DeadLetterFilter {
         let mut filter = DeadLetterFilter::default();
-        (filter.reason, filter.since, filter.with_replayed) = (self.reason.clone(), self.since, self.all);
-        (filter.partition, filter.offset) = (self.partition, self.offset);
+        filter.reason = self.reason.clone();
+        filter.since = self.since;
+        filter.with_replayed = self.all;
+        filter.partition = self.partition;
+        filter.offset = self.offset;
         filter
     }
 }
@@ -116,40 +119,49 @@ fn shortened(bytes: &[u8]) -> String {
 
 fn cells(letter: &DeadLetter) -> Vec<String> {
     let DeadLetter { message, tries, reason, error, is_replayed, .. } = letter;
-    let place = match message.partition.get() {
+    let position = match message.partition.get() {
         0 => message.offset.to_string(),
         partition => format!("{} in partition {partition}", message.offset),
     };
     let reason = if *is_replayed { format!("{reason}, replayed") } else { reason.clone() };
-    let (original, time) = (OriginalView::of(letter).text(), values::time_text(message.time));
-    vec![place, time, original, tries.to_string(), reason, shortened(error.as_bytes()), shortened(&message.value)]
+    let original = OriginalView::of(letter).text();
+    let time = values::time_text(message.time);
+    vec![position, time, original, tries.to_string(), reason, shortened(error.as_bytes()), shortened(&message.value)]
 }
 
 pub(super) async fn list(arguments: DeadArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let (DeadArguments { letters, count }, is_json) = (arguments, output.format() == Format::Json);
-    let (mut left, mut rows) = (count.unwrap_or(if is_json { usize::MAX } else { 100 }), Vec::new());
-    let (mut parts, mut has_more) = (client.dead_letters(&letters.queue, letters.filter()), false);
+    let DeadArguments { letters, count } = arguments;
+    let is_json = output.format() == Format::Json;
+    let mut left = count.unwrap_or(if is_json { usize::MAX } else { 100 });
+    let mut rows = Vec::new();
+    let mut parts = client.dead_letters(&letters.queue, letters.filter());
+    let mut has_more = false;
     while !has_more && let Some(part) = parts.list_next().await? {
         for letter @ DeadLetter { message, tries, reason, error, is_replayed, .. } in part.iter().take(left) {
-            let (message, original) = (MessageView::received(message), OriginalView::of(letter));
-            match is_json {
-                true => output.json(&LetterView {
+            let message = MessageView::received(message);
+            let original = OriginalView::of(letter);
+            if is_json {
+                output.json(&LetterView {
                     message,
                     original,
                     tries: *tries,
                     reason,
                     error,
                     is_replayed: *is_replayed,
-                })?,
-                false => rows.push(cells(letter)),
+                })?;
+            } else {
+                rows.push(cells(letter));
             }
         }
-        (has_more, left) = (part.len() > left, left.saturating_sub(part.len()));
+        has_more = part.len() > left;
+        left = left.saturating_sub(part.len());
     }
-    match is_json {
-        true => {}
-        false if rows.is_empty() => output.line("no dead letter waits")?,
-        false => output.line(&table(&["OFFSET", "TIME", "ORIGINAL", "TRIES", "REASON", "ERROR", "VALUE"], rows))?,
+    if !is_json {
+        if rows.is_empty() {
+            output.line("no dead letter waits")?;
+        } else {
+            output.line(&table(&["OFFSET", "TIME", "ORIGINAL", "TRIES", "REASON", "ERROR", "VALUE"], rows))?;
+        }
     }
     output.flush()?;
     if has_more {
@@ -160,20 +172,22 @@ pub(super) async fn list(arguments: DeadArguments, client: &Client, output: &mut
 
 pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let ReplayArguments { letters, publish, confirmation } = arguments;
-    confirmation.confirm(&format!("give the messages of these dead letters to `{}` again", letters.queue))?;
-    let (mut parts, mut view) = (client.dead_letters(&letters.queue, letters.filter()), ReplayView::default());
+    confirmation.confirm(&format!("redeliver the messages of these dead letters in `{}`", letters.queue))?;
+    let mut parts = client.dead_letters(&letters.queue, letters.filter());
+    let mut view = ReplayView::default();
     let mut waited = Duration::ZERO;
     let ended = loop {
         match parts.replay_next(publish).await {
             Ok(Some(part)) => {
-                (view.replayed, view.published) =
-                    (view.replayed + part.replayed_count, view.published + part.published_count);
+                view.replayed += part.replayed_count;
+                view.published += part.published_count;
                 view.gone.extend(part.gone.iter().take(NAMED_MAX - view.gone.len()).map(OriginalView::of));
-                (view.gone_count, waited) = (view.gone_count + part.gone.len(), Duration::ZERO);
+                view.gone_count += part.gone.len();
+                waited = Duration::ZERO;
             }
             Err(QueueError::Call(error)) if error.code == Code::ResourceExhausted && waited < ROOM_TIMEOUT => {
                 if waited.is_zero() {
-                    note!("waiting for members to make room: {}", error.message);
+                    note!("waiting for workers to make room: {}", error.message);
                 }
                 tokio::time::sleep(ROOM_PAUSE).await;
                 waited += ROOM_PAUSE;
@@ -182,7 +196,11 @@ pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: 
         }
     };
     output.result(&view, || view.text(publish))?;
-    Ok(ended.map(drop).inspect_err(|_| note!("the replay has stopped: repeat the command to go on"))?)
+    if let Err(error) = ended {
+        note!("the replay has stopped: repeat the command to go on");
+        return Err(error.into());
+    }
+    Ok(())
 }
 
 impl ReplayView {

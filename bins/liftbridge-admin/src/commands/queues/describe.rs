@@ -10,8 +10,8 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
 
-/// The most members that the text names.
-const NAMED_MEMBERS_MAX: usize = 10;
+/// The most workers that the text names.
+const NAMED_WORKERS_MAX: usize = 10;
 const COLUMNS: [&str; 12] = [
     "STREAM",
     "PARTITION",
@@ -49,8 +49,10 @@ struct PartitionView {
     stream: String,
     partition: u32,
     backlog: Option<u64>,
+    /// The messages in flight.
     given: u64,
     waiting: u64,
+    /// The messages that are being dead-lettered.
     leaving: u64,
     /// The first offset that is not done.
     oldest: u64,
@@ -110,13 +112,13 @@ impl QueueView {
     fn text(&self) -> String {
         let members = match self.members.len() {
             0 => "none".to_owned(),
-            count if count > NAMED_MEMBERS_MAX => {
-                format!("{count}: {}, ...", self.members[..NAMED_MEMBERS_MAX].join(", "))
+            count if count > NAMED_WORKERS_MAX => {
+                format!("{count}: {}, ...", self.members[..NAMED_WORKERS_MAX].join(", "))
             }
             count => format!("{count}: {}", self.members.join(", ")),
         };
-        let of_partitions = self.partitions.iter().filter_map(|it| {
-            it.trouble.as_ref().map(|trouble| format!("partition {} of `{}`: {trouble}", it.partition, it.stream))
+        let of_partitions = self.partitions.iter().filter_map(|view| {
+            view.trouble.as_ref().map(|trouble| format!("partition {} of `{}`: {trouble}", view.partition, view.stream))
         });
         let troubles = self.troubles.iter().cloned().chain(of_partitions).map(|trouble| line("trouble", &trouble));
         let head = [line("queue", &self.definition.queue), self.definition.text(), line("members", &members)].concat();
@@ -129,37 +131,34 @@ impl QueueView {
 }
 
 impl PartitionView {
-    fn of(it: QueuePartitionInfo) -> Self {
-        let QueuePartitionInfo { backlog, given, waiting, leaving, acked, dead, dropped, missed, .. } = it;
-        let (partition, oldest, open_for_seconds) = (it.partition.get(), it.oldest.get(), it.open_for.as_secs());
-        let (stream, trouble) = (it.stream, it.trouble);
+    fn of(info: QueuePartitionInfo) -> Self {
         Self {
-            stream,
-            partition,
-            backlog,
-            given,
-            waiting,
-            leaving,
-            oldest,
-            open_for_seconds,
-            acked,
-            dead,
-            dropped,
-            missed,
-            trouble,
+            stream: info.stream,
+            partition: info.partition.get(),
+            backlog: info.backlog,
+            given: info.given,
+            waiting: info.waiting,
+            leaving: info.leaving,
+            oldest: info.oldest.get(),
+            open_for_seconds: info.open_for.as_secs(),
+            acked: info.acked,
+            dead: info.dead,
+            dropped: info.dropped,
+            missed: info.missed,
+            trouble: info.trouble,
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let is_open = self.given + self.waiting + self.leaving > 0;
+        let has_pending = self.given + self.waiting + self.leaving > 0;
         let open_for =
-            if is_open { readable_duration(Duration::from_secs(self.open_for_seconds)) } else { "-".to_owned() };
+            if has_pending { readable_duration(Duration::from_secs(self.open_for_seconds)) } else { "-".to_owned() };
         let backlog = self.backlog.map_or_else(|| "?".to_owned(), |backlog| backlog.to_string());
-        let open = [self.given, self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
+        let pending = [self.given, self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
         let done = [self.acked, self.dead, self.dropped, self.missed].map(|number| number.to_string());
         [self.stream.clone(), self.partition.to_string(), backlog]
             .into_iter()
-            .chain(open)
+            .chain(pending)
             .chain([open_for])
             .chain(done)
             .collect()

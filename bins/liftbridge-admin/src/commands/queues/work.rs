@@ -1,4 +1,4 @@
-//! `queues work`: a member that runs a command for each message.
+//! `queues work`: a worker that runs a command for each message.
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -43,13 +43,13 @@ pub(crate) struct WorkArguments {
     /// How many commands run side by side.
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256), value_name = "COUNT")]
     at_once: u16,
-    /// After this exit code, the message becomes a dead letter without further tries.
+    /// After this exit code, the message becomes a dead letter without further attempts.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=255), value_name = "CODE")]
     reject_code: Option<i32>,
-    /// A command that runs for longer is killed, and its try has failed. At most 1h.
+    /// A command that runs for longer is killed, and its attempt has failed. At most 1h.
     #[arg(long, default_value = "1h", value_parser = time_limit, value_name = "TIME")]
     timeout: Duration,
-    /// End after so many tries.
+    /// End after so many attempts.
     #[arg(long, visible_alias = "limit")]
     count: Option<u64>,
     /// End when no message has come for this long, and no command runs.
@@ -57,19 +57,25 @@ pub(crate) struct WorkArguments {
     idle: Option<Duration>,
 }
 
-/// The client extends a lock for an hour. After that, another member would get the message.
+/// The client extends a lock for an hour. After that, another worker would get the message.
 fn time_limit(text: &str) -> Result<Duration, String> {
     let time = values::duration(text).map_err(|error| error.to_string())?;
-    (!time.is_zero() && time <= Duration::from_hours(1)).then_some(time).ok_or_else(|| "it is at most 1h".to_owned())
+    if time.is_zero() || time > Duration::from_hours(1) {
+        return Err("it is at most 1h".to_owned());
+    }
+    Ok(time)
 }
 
 pub(super) async fn run(arguments: WorkArguments, client: &Client) -> Result<(), Failure> {
-    let (arguments, mut running) = (Arc::new(arguments), JoinSet::new());
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let arguments = Arc::new(arguments);
+    let mut running = JoinSet::new();
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut stop = async || tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} };
     let member = format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
     let mut queue = client.queue(&arguments.queue).member(member).at_once(arguments.at_once.into()).open().await?;
-    let (mut left, mut result) = (arguments.count.unwrap_or(u64::MAX), Ok(()));
+    let mut left = arguments.count.unwrap_or(u64::MAX);
+    let mut result = Ok(());
     while left > 0 && result.is_ok() {
         tokio::select! {
             biased;
@@ -94,7 +100,8 @@ pub(super) async fn run(arguments: WorkArguments, client: &Client) -> Result<(),
             }
         }
     }
-    // The member takes no more messages while its commands end.
+
+    // The worker takes no more messages while its commands end.
     let closed = queue.close();
     let ending = async {
         while let Some(ended) = running.join_next().await {
@@ -107,10 +114,10 @@ pub(super) async fn run(arguments: WorkArguments, client: &Client) -> Result<(),
     result
 }
 
-/// Fails if the command cannot be run. The other messages would only lose their tries.
+/// Fails if the command cannot be run. The other messages would only lose their attempts.
 async fn work_on(job: Job, arguments: Arc<WorkArguments>) -> Result<(), Failure> {
     let ReceivedMessage { stream, partition, offset, .. } = job.message();
-    let place = format!("{stream}/{partition}/{offset}, try {}", job.tries());
+    let attempt = format!("{stream}/{partition}/{offset}, try {}", job.tries());
     let (code, reason) = match execute(&job, &arguments).await {
         Ok(Some((status, stderr))) => (status.code(), if stderr.is_empty() { describe(status) } else { stderr }),
         Ok(None) => (None, format!("the command has not ended within {}", duration_text(arguments.timeout))),
@@ -120,8 +127,9 @@ async fn work_on(job: Job, arguments: Arc<WorkArguments>) -> Result<(), Failure>
         }
     };
     if code != Some(0) {
-        note!("{place} has failed: {}", reason.lines().last().unwrap_or_default());
+        note!("{attempt} has failed: {}", reason.lines().last().unwrap_or_default());
     }
+
     let is_not_run = code.is_some_and(|code| NOT_RUN.contains(&code)) && code != arguments.reject_code;
     let settled = match code {
         Some(0) => job.ack(),
@@ -131,7 +139,10 @@ async fn work_on(job: Job, arguments: Arc<WorkArguments>) -> Result<(), Failure>
     if is_not_run {
         return Err(Failure::NotRun { reason });
     }
-    settled.await.inspect_err(|error| warn(&format!("{place}: {error}"))).or(Ok(()))
+    if let Err(error) = settled.await {
+        warn(&format!("{attempt}: {error}"));
+    }
+    Ok(())
 }
 
 fn describe(status: ExitStatus) -> String {
@@ -146,7 +157,9 @@ struct Killing(Option<Pid>);
 
 impl Drop for Killing {
     fn drop(&mut self) {
-        self.0.map(|group| kill_process_group(group, Signal::KILL));
+        if let Some(group) = self.0 {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 }
 
@@ -165,7 +178,9 @@ async fn execute(job: &Job, arguments: &WorkArguments) -> io::Result<Option<(Exi
             command.env_remove(name);
         }
     }
-    let (child, value) = (command.spawn()?, value.clone());
+
+    let child = command.spawn()?;
+    let value = value.clone();
     let mut killing = Killing(Some(Pid::from_child(&child)));
     let waiting = tokio::task::spawn_blocking(move || feed_and_wait(child, value));
     let Ok(ended) = tokio::time::timeout(arguments.timeout, waiting).await else { return Ok(None) };
@@ -174,7 +189,9 @@ async fn execute(job: &Job, arguments: &WorkArguments) -> io::Result<Option<(Exi
 }
 
 fn feed_and_wait(mut child: Child, value: bytes::Bytes) -> io::Result<(ExitStatus, String)> {
-    let (stdin, stderr, (sender, ends)) = (child.stdin.take(), child.stderr.take(), mpsc::channel());
+    let stdin = child.stdin.take();
+    let stderr = child.stderr.take();
+    let (sender, ends) = mpsc::channel();
     // A command need not read its input.
     std::thread::Builder::new().spawn(move || stdin.map(|mut stdin| stdin.write_all(&value)))?;
     std::thread::Builder::new().spawn(move || stderr.map(|stderr| sender.send(pass_on(stderr))))?;
@@ -183,7 +200,8 @@ fn feed_and_wait(mut child: Child, value: bytes::Bytes) -> io::Result<(ExitStatu
 
 /// Copies the command's standard error to ours, and returns its end.
 fn pass_on(mut stderr: impl Read) -> String {
-    let (mut buffer, mut end) = ([0; 4096], Vec::new());
+    let mut buffer = [0; 4096];
+    let mut end = Vec::new();
     while let Ok(count @ 1..) = stderr.read(&mut buffer) {
         let _ = io::stderr().write_all(&buffer[..count]);
         end.extend_from_slice(&buffer[..count]);

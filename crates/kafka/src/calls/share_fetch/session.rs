@@ -41,9 +41,11 @@ pub(super) struct ReadableTopic<'a> {
 
 impl<'a> ReadableTopic<'a> {
     pub(super) fn of(client: &'a Client, id: Uuid) -> Self {
-        let admit =
-            |it: Arc<liftbridge_broker::AgreedStream>| Ok((client.ask(Action::Subscribe, it.name.as_str())?, it));
-        Self { client, topic: client.topic_by_id(id).and_then(admit).map(|(admitted, stream)| (stream, admitted)) }
+        let topic = client.topic_by_id(id).and_then(|stream| {
+            let admitted = client.ask(Action::Subscribe, stream.name.as_str())?;
+            Ok((stream, admitted))
+        });
+        Self { client, topic }
     }
 
     /// A partition that this server leads.
@@ -63,10 +65,11 @@ impl SessionRequest {
         member: Option<String>,
         epoch: i32,
     ) -> Result<Self, Failure> {
-        let [group, member] = [group, member].map(|it| it.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len())));
+        let is_valid = |id: &String| (1..=NAME_BYTES_MAX).contains(&id.len());
         let unnamed =
             || Failure::new(ErrorCode::INVALID_REQUEST, "the ids of a group and a member have 1 to 200 bytes");
-        let (group, member) = group.zip(member).ok_or_else(unnamed)?;
+        let group = group.filter(is_valid).ok_or_else(unnamed)?;
+        let member = member.filter(is_valid).ok_or_else(unnamed)?;
         let admitted = client.ask(Action::JoinConsumerGroup, &group)?;
         let key = SessionKey { group, member, user: client.caller.owner().user_name().map(str::to_owned) };
         if epoch == OPEN_EPOCH
@@ -75,6 +78,7 @@ impl SessionRequest {
             tokio::time::sleep(REFUSAL_PAUSE).await;
             return Err(failure);
         }
+
         let mut sessions = client.context.share_groups.sessions.lock();
         let session = sessions.get_mut(&key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
         if epoch != session.epoch && epoch != CLOSE_EPOCH {
@@ -83,6 +87,7 @@ impl SessionRequest {
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         let worker = Arc::clone(&session.worker);
         drop(sessions);
+
         // A config that was just set counts for this request.
         let queue = worker.queue();
         let queue = client.broker().queues().known(&key.group).filter(|newest| newest.id == queue.id).unwrap_or(queue);
@@ -90,15 +95,15 @@ impl SessionRequest {
         Ok(Self { context: Arc::clone(&client.context), key, worker, queue })
     }
 
-    /// Closes the session if the request asks for that. As in Kafka, the tries of its records count.
+    /// Closes the session if the request asks for that. As in Kafka, the attempts of its records count.
     pub(super) fn end(&self, epoch: i32) {
         if epoch == CLOSE_EPOCH {
             self.close(LeaveReason::Abandoned);
         }
     }
 
-    pub(super) fn close(&self, parting: LeaveReason) {
-        self.worker.leave(parting);
+    pub(super) fn close(&self, leave_reason: LeaveReason) {
+        self.worker.leave(leave_reason);
         self.context.share_groups.sessions.lock().remove(&self.key);
     }
 
@@ -113,7 +118,8 @@ impl SessionRequest {
         client: &Client,
         request: &Request,
     ) -> Result<BTreeMap<TopicIdPartition, ErrorCode>, Failure> {
-        let (sessions, ids) = (&self.context.share_groups.sessions, self.context.topic_ids);
+        let sessions = &self.context.share_groups.sessions;
+        let ids = self.context.topic_ids;
         let before =
             sessions.lock().get_mut(&self.key).map(|session| session.stream_partitions.clone()).unwrap_or_default();
         let mut wanted = BTreeSet::from_iter(
@@ -121,18 +127,19 @@ impl SessionRequest {
                 .iter()
                 .map(|stream_partition| (ids.of(stream_partition.stream), stream_partition.partition.to_wire())),
         );
-        wanted.extend(
-            request
-                .topics
-                .iter()
-                .flat_map(|it| it.partitions.iter().map(|partition| (it.topic_id, partition.partition_index))),
-        );
-        for (topic, index) in
-            request.forgotten_topics_data.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index)))
-        {
-            wanted.remove(&(topic, index));
+        for topic in &request.topics {
+            wanted.extend(topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index)));
         }
-        let (mut stream_partitions, mut read, mut errors) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+
+        for topic in &request.forgotten_topics_data {
+            for index in &topic.partitions {
+                wanted.remove(&(topic.topic_id, *index));
+            }
+        }
+
+        let mut stream_partitions = BTreeSet::new();
+        let mut read = Vec::new();
+        let mut errors = BTreeMap::new();
         for of_topic in Vec::from_iter(wanted).chunk_by(|one, next| one.0 == next.0) {
             let readable = ReadableTopic::of(client, of_topic[0].0);
             for &named @ (topic, index) in of_topic {
@@ -142,13 +149,18 @@ impl SessionRequest {
                     .stream(topic)
                     .zip(PartitionId::from_wire(index))
                     .map(|(stream, partition)| StreamPartition { stream, partition });
-                stream_partitions.extend(stream_partition.filter(|_| {
-                    !matches!(led, Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
-                }));
-                read.extend(led.ok());
-                errors.extend(led.err().map(|code| (named, code)));
+                if !matches!(led, Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) {
+                    stream_partitions.extend(stream_partition);
+                }
+                match led {
+                    Ok(stream_partition) => read.push(stream_partition),
+                    Err(code) => {
+                        errors.insert(named, code);
+                    }
+                }
             }
         }
+
         self.worker.assign_partitions(read);
         let mut sessions = sessions.lock();
         let session = sessions.get_mut(&self.key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
@@ -162,13 +174,16 @@ impl SessionRequest {
 
 /// A session that replaces another one keeps its records.
 async fn open(client: &Client, admitted: &Authorized<()>, key: &SessionKey) -> Result<(), Failure> {
-    let (queues, share_groups, owner) =
-        (client.broker().queues(), &client.context.share_groups, Some(client.caller.owner()));
+    let queues = client.broker().queues();
+    let share_groups = &client.context.share_groups;
+    let owner = Some(client.caller.owner());
     let queue =
         queues.find(&key.group).await.map_err(|error| Failure::new(ErrorCode::SHARE_SESSION_NOT_FOUND, error))?;
     let full = |reason: &dyn std::fmt::Display| Failure::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, reason);
     let before = share_groups.sessions.lock().remove(key).filter(|before| before.worker.queue().id == queue.id);
-    let (connection, epoch, stream_partitions) = (client.number, OPEN_EPOCH, BTreeSet::new());
+    let connection = client.number;
+    let epoch = OPEN_EPOCH;
+    let stream_partitions = BTreeSet::new();
     let session = match before {
         Some(before) => ShareSession { connection, epoch, stream_partitions, ..before },
         None => {

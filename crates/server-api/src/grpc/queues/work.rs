@@ -1,4 +1,4 @@
-//! The call `Work`: one member of a queue. Its asks, its outcomes and their answers run side by side, so a member takes
+//! The call `Work`: one worker of a queue. Its asks, its outcomes and their answers run side by side, so a worker takes
 //! more while its acks are being stored.
 
 use std::convert::Infallible;
@@ -52,7 +52,8 @@ impl ApiService {
         let worker = self.broker.queues().join(&used, &first.member).map_err(refused)?;
         let (responses, stream) = mpsc::channel(2);
         let _ = responses.try_send(Ok(v1::WorkResponse::default()));
-        let (work, stop) = (WorkCall { caller: caller.clone(), worker, responses }, self.lifetime.stopping.clone());
+        let work = WorkCall { caller: caller.clone(), worker, responses };
+        let stop = self.lifetime.stopping.clone();
         // A task, because a client that does not read must not keep its locks from ending when its right does.
         self.lifetime.tasks.spawn(caller.in_turns(async move {
             work.run(requests, used, stop.cancelled_owned()).await;
@@ -69,14 +70,15 @@ impl WorkCall {
         used: Authorized<UseQueue>,
         stop: impl Future<Output = ()>,
     ) {
-        let ((asks, asked), (answers, unanswered)) = (mpsc::channel(1), mpsc::channel(UNANSWERED_MAX));
+        let (asks, asked) = mpsc::channel(1);
+        let (answers, unanswered) = mpsc::channel(UNANSWERED_MAX);
         let answering = answer(unanswered, self.responses.clone());
         let responses = self.responses.clone();
         let working = async move {
-            let (end, parting) = tokio::select! {
+            let (end, leave_reason) = tokio::select! {
                 biased;
                 read = self.read_requests(requests, asks, answers) => match read {
-                    Ok(parting) => (None, parting),
+                    Ok(leave_reason) => (None, leave_reason),
                     Err(error) => (Some(error), LeaveReason::Disconnected),
                 },
                 // Neither a stop nor a lost right is the fault of the messages.
@@ -84,7 +86,7 @@ impl WorkCall {
                 Err(error) = self.deliver(asked, used) => (Some(error), LeaveReason::Closed),
                 () = self.responses.closed() => (None, LeaveReason::Disconnected),
             };
-            self.worker.leave(parting);
+            self.worker.leave(leave_reason);
             end
         };
         if let (Some(end), ()) = tokio::join!(working, answering) {
@@ -92,7 +94,7 @@ impl WorkCall {
         }
     }
 
-    /// Applies each outcome as it arrives. Returns how the member has left.
+    /// Applies each outcome as it arrives. Returns how the worker has left.
     async fn read_requests(
         &self,
         mut requests: Streaming<v1::WorkRequest>,
@@ -118,25 +120,27 @@ impl WorkCall {
         mut asked: mpsc::Receiver<v1::WorkAsk>,
         mut used: Authorized<UseQueue>,
     ) -> Result<Infallible, Status> {
-        let (mut meter, mut refusal) = (self.caller.meter(Limit::Fetch), self.caller.until_refused(used.request()));
+        let mut meter = self.caller.meter(Limit::Fetch);
+        let mut refusal = self.caller.until_refused(used.request());
         let mut delay = meter.settle();
         loop {
             let taking = async {
-                let (ask, permit) = (asked.recv().await?, self.responses.reserve().await.ok()?);
+                let ask = asked.recv().await?;
+                let permit = self.responses.reserve().await.ok()?;
                 // The locks begin after the delay.
                 futures_util::future::OptionFuture::from(delay.take()).await;
                 let want =
                     TakeLimits { count: ask.limit.into(), bytes: DELIVERY_BYTES_MAX, takes_whole_batches: false };
-                // After a change of the queue, the member's rights are checked before it waits for a new stream.
+                // After a change of the queue, the worker's rights are checked before it waits for a new stream.
                 let waits = ask.waits && self.worker.queue().version == used.request().0.version;
                 Some((self.worker.take(want, if waits { WAIT_MAX } else { Duration::ZERO }).await, permit))
             };
-            let (handouts, permit) = tokio::select! {
+            let (deliveries, permit) = tokio::select! {
                 biased;
                 refusal = &mut refusal => return Err(status::refused(refusal)),
-                Some((handouts, permit)) = taking => (handouts.map_err(refused)?, permit),
+                Some((deliveries, permit)) = taking => (deliveries.map_err(refused)?, permit),
             };
-            delay = meter.spend(handouts.iter().map(|handout| handout.uncompressed_bytes() as u64).sum());
+            delay = meter.spend(deliveries.iter().map(|delivery| delivery.uncompressed_bytes() as u64).sum());
             let queue = self.worker.queue();
             if queue.version != used.request().0.version {
                 used = self.caller.admit(UseQueue(queue)).map_err(refused)?;
@@ -144,7 +148,7 @@ impl WorkCall {
                 self.worker.assign_streams(&used);
             }
             let delivery = v1::WorkDelivery {
-                handouts: handouts.into_iter().filter_map(|handout| self.wire_handout(&handout)).collect(),
+                handouts: deliveries.into_iter().filter_map(|delivery| self.wire_handout(&delivery)).collect(),
                 has_more: self.worker.has_offer(),
                 lock_ms: crate::grpc::convert::milliseconds(used.request().0.settings().lock),
             };
@@ -152,7 +156,7 @@ impl WorkCall {
         }
     }
 
-    /// `None` if the partition was unloaded meanwhile. Then the message is free again.
+    /// `None` if the partition was unloaded meanwhile. Then the message is available again.
     fn wire_handout(
         &self,
         Delivery { stream_partition, batch, tries, serial, .. }: &Delivery,

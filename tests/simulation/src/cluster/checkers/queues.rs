@@ -2,7 +2,7 @@
 //!
 //! - It has one end: one answered ack, or one dead letter. It does not come again after that ack.
 //! - Only its newest ticket counts.
-//! - One leadership gives it at most [`TRIES`] times, besides releases, and keeps the delay of each retry.
+//! - One leadership delivers it at most [`TRIES`] times, besides releases, and keeps the delay of each retry.
 //!
 //! Answers arrive in any order, so each new fact is checked against all earlier ones.
 
@@ -35,11 +35,11 @@ pub(in crate::cluster) struct DeliveredMessage {
     pub(in crate::cluster) number: u64,
 }
 
-/// One try of a message.
+/// One attempt of a message.
 #[derive(Debug)]
 struct Try {
     taken: Exchange,
-    /// What its member has sent. It may count without an answer.
+    /// What its worker has sent. It may count without an answer.
     sent: Option<Outcome>,
     confirmed: Option<Exchange>,
 }
@@ -64,7 +64,7 @@ fn leadership_of(serial: u64) -> u64 {
 
 impl Try {
     fn confirmed_as(&self, is_wanted: fn(&Outcome) -> bool) -> Option<Exchange> {
-        self.confirmed.filter(|_| self.sent.as_ref().is_some_and(is_wanted))
+        if self.sent.as_ref().is_some_and(is_wanted) { self.confirmed } else { None }
     }
 
     fn acked(&self) -> Option<Exchange> {
@@ -77,7 +77,7 @@ impl Try {
 }
 
 impl History {
-    /// The later tries under the same leadership.
+    /// The later attempts under the same leadership.
     fn after(&self, serial: u64) -> impl Iterator<Item = &Try> {
         let later = self.tries.range(serial + 1..);
         later.take_while(move |(other, _)| leadership_of(**other) == leadership_of(serial)).map(|(_, it)| it)
@@ -119,8 +119,8 @@ impl QueuedMessages {
     ) -> Verdict {
         let own = Try { taken, sent: None, confirmed: None };
         match self.messages.entry(number).or_default().tries.insert(ticket.serial, own) {
-            Some(_) => Err(format!("two members have the ticket {ticket}")),
-            None if !(1..=TRIES).contains(&tries) => Err(format!("{ticket} is given as try {tries}")),
+            Some(_) => Err(format!("two workers have the ticket {ticket}")),
+            None if !(1..=TRIES).contains(&tries) => Err(format!("{ticket} is delivered as attempt {tries}")),
             None => Ok(()),
         }
     }
@@ -134,7 +134,7 @@ impl QueuedMessages {
     }
 
     fn try_of(&mut self, DeliveredMessage { ticket, number, .. }: DeliveredMessage) -> &mut Try {
-        self.messages.get_mut(&number).and_then(|it| it.tries.get_mut(&ticket.serial)).expect("it was given")
+        self.messages.get_mut(&number).and_then(|it| it.tries.get_mut(&ticket.serial)).expect("it was delivered")
     }
 
     /// Returns how many dead letters the message has now.
@@ -150,16 +150,19 @@ impl QueuedMessages {
         history.check(clocks_differ_by).map_err(|broken| format!("message {number} {broken}: {history:?}"))
     }
 
-    /// When the try before this one was confirmed as a retry, under the same leadership.
+    /// When the attempt before this one was confirmed as a retry, under the same leadership.
     pub(in crate::cluster) fn retried_before(
         &self,
         DeliveredMessage { ticket, number, .. }: DeliveredMessage,
     ) -> Option<Duration> {
         let (serial, before) = self.messages[&number].tries.range(..ticket.serial).next_back()?;
-        before.retried().filter(|_| leadership_of(*serial) == leadership_of(ticket.serial)).map(|it| it.answered_at)
+        if leadership_of(*serial) != leadership_of(ticket.serial) {
+            return None;
+        }
+        before.retried().map(|retry| retry.answered_at)
     }
 
-    /// Whether it is a dead letter, or a member has sent an ack for it.
+    /// Whether it is a dead letter, or a worker has sent an ack for it.
     pub(in crate::cluster) fn may_have_ended(&self, number: u64) -> bool {
         let is_acked = |history: &History| history.tries.values().any(|it| it.sent == Some(Outcome::Ack));
         self.messages.get(&number).is_some_and(|history| history.letter_count > 0 || is_acked(history))

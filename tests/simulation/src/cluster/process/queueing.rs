@@ -1,4 +1,4 @@
-//! The requests of the members of a queue, and those of its operator.
+//! The requests of the workers of a queue, and those of its operator.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Client {
         }
     }
 
-    /// Takes messages from all leaders, as a member without a connection.
+    /// Takes messages from all leaders, as a worker without a connection.
     pub(in crate::cluster) async fn take(self, sent_at: Duration, limit: u32) {
         let Ok(taken) = self.caller.take(&self.broker, QUEUE, limit, WAIT).await else { return };
         let delivered = taken.messages.iter().map(|TakenMessage { ticket, tries, record, .. }| DeliveredMessage {
@@ -45,13 +45,13 @@ impl Client {
         self.say(Said::Queue(QueueTold::Taken { sent_at, delivered: delivered.collect() }));
     }
 
-    /// Takes messages from this server, and stays a member until its connection ends.
+    /// Takes messages from this server, and stays a worker until its connection ends.
     pub(in crate::cluster) async fn work(self, sent_at: Duration, limit: u32, connection: oneshot::Receiver<()>) {
         let Ok(used) = self.caller.use_queue(&self.broker, QUEUE).await else { return };
-        let Ok(member) = self.broker.queues().join(&used, "worker") else { return };
+        let Ok(worker) = self.broker.queues().join(&used, "worker") else { return };
         let want = TakeLimits { count: limit.into(), bytes: usize::MAX, takes_whole_batches: false };
         let mut delivered = Vec::new();
-        for Delivery { stream_partition, batch, tries, serial, .. } in member.take(want, WAIT).await.unwrap_or_default()
+        for Delivery { stream_partition, batch, tries, serial, .. } in worker.take(want, WAIT).await.unwrap_or_default()
         {
             delivered.extend(batch.records().map(|record| {
                 let record = record.expect("the batch was checked");

@@ -1,4 +1,4 @@
-//! Passes the answers to members, dead letters and the records of `__queues` to the rules about queues.
+//! Passes the answers to workers, dead letters and the records of `__queues` to the rules about queues.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::cluster::parcel::number_of;
 use crate::cluster::words::{DEAD_LETTERS, OPEN_MAX, OUTPUT, PartitionKey, QUEUES, QueueTold};
 use crate::read_back::Seen;
 
-/// How long after its delay a retry may come while a member is free.
+/// How long after its delay a retry may come while a worker is free.
 const LATENESS_MAX: Duration = Duration::from_secs(1);
 
 impl World {
@@ -63,9 +63,9 @@ impl World {
         let partition =
             PartitionKey { stream: ticket.stream_partition.stream, partition: ticket.stream_partition.partition };
         if ticket.offset >= self.rules.watermarks.highest(partition) && !self.unseen.contains(&partition) {
-            return Err(format!("{ticket} is given before it is committed"));
+            return Err(format!("{ticket} is delivered before it is committed"));
         }
-        self.rules.transactions.on_read(partition, ticket.offset, number).map_err(|it| format!("a member {it}"))?;
+        self.rules.transactions.on_read(partition, ticket.offset, number).map_err(|it| format!("a worker {it}"))?;
         self.rules.queued.on_delivered(delivered, taken)?;
         self.plan_answer(delivered);
         // A fault that was planned earlier may still strike.
@@ -81,17 +81,20 @@ impl World {
         self.check_queued(number)
     }
 
-    /// A state that is damaged goes back to its oldest open message, so some come again.
+    /// A state that is damaged goes back to its oldest pending message, so some come again.
     fn check_queued(&self, number: u64) -> Verdict {
         let jump = if self.clocks.were_far_off() { self.clocks.widest_difference() } else { Duration::ZERO };
-        self.rules.queued.check(number, jump).or_else(|broken| self.has_rot_in(QUEUES).then_some(()).ok_or(broken))
+        match self.rules.queued.check(number, jump) {
+            Err(_) if self.has_rot_in(QUEUES) => Ok(()),
+            checked => checked,
+        }
     }
 
     fn on_queue_described(&mut self, partitions: &[QueuePartition]) -> Verdict {
         self.queueing.is_empty = partitions.iter().all(|it| it.backlog == Some(0) && it.progress.pending_count() == 0);
         self.queueing.description = format!("{partitions:?}");
         let full = partitions.iter().find(|it| it.progress.pending_count() > OPEN_MAX);
-        full.map_or(Ok(()), |full| Err(format!("a queue has too many open messages: {full:?}")))
+        full.map_or(Ok(()), |full| Err(format!("a queue has too many pending messages: {full:?}")))
     }
 
     pub(super) fn on_letter_stored(&mut self, seen: &Seen) -> Verdict {

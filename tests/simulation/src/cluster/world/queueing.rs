@@ -1,4 +1,4 @@
-//! A queue on the stream `output`, and its members. They ack, fail, answer late, or never. In some worlds transactions
+//! A queue on the stream `output`, and its workers. They ack, fail, answer late, or never. In some worlds transactions
 //! write to that stream, too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +16,10 @@ use crate::cluster::replica::Replica;
 use crate::cluster::server::Server;
 use crate::cluster::words::{OUTPUT, PartitionKey, QUEUE};
 
-/// The longest time for which a member works on a message, and is frozen. The lock is between the two.
+/// The longest time for which a worker works on a message, and is frozen. The lock is between the two.
 const WORK_MAX: Duration = Duration::from_millis(300);
 const FREEZE_MAX: Duration = Duration::from_secs(3);
-/// How long a queue may need for its last messages, and how often its members ask meanwhile.
+/// How long a queue may need for its last messages, and how often its workers ask meanwhile.
 const DRAINING_MAX: Duration = Duration::from_secs(90);
 const DRAINING_BEAT: Duration = Duration::from_millis(25);
 /// How long new messages come after all faults have ended.
@@ -29,7 +29,7 @@ const LAST_PUBLISHING: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Queueing {
     pub(super) is_on: bool,
-    /// Since when all is well, and members always ask and answer at once.
+    /// Since when all is well, and workers always ask and answer at once.
     pub(super) calm: Option<Calm>,
     /// Whether the last description has shown that all messages are done.
     pub(super) is_empty: bool,
@@ -41,7 +41,7 @@ pub(super) struct Queueing {
     /// The committed messages of its stream, with their numbers.
     pub(super) stored: BTreeMap<(PartitionKey, Offset), u64>,
     answers: Vec<Answer>,
-    /// The connections of members, with the times at which they end.
+    /// The connections of workers, with the times at which they end.
     connections: Vec<(Duration, oneshot::Sender<()>)>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Calm {
     pub(super) leaderships: usize,
 }
 
-/// What a member will say about a message.
+/// What a worker will say about a message.
 #[derive(Debug)]
 struct Answer {
     at: Duration,
@@ -90,7 +90,8 @@ impl World {
     }
 
     fn take(&mut self) -> Result<(), String> {
-        let (now, limit) = (self.now, [1, 2, 5][self.dice.index(3)]);
+        let now = self.now;
+        let limit = [1, 2, 5][self.dice.index(3)];
         if self.dice.percent(50) {
             return self.serve_anywhere(|client| client.take(now, limit));
         }
@@ -103,9 +104,10 @@ impl World {
         self.serve(number, |client| client.work(now, limit, connection))
     }
 
-    /// Decides what the member does with a message. Some messages fail each time.
+    /// Decides what the worker does with a message. Some messages fail each time.
     pub(super) fn plan_answer(&mut self, delivered: DeliveredMessage) {
-        let (error, is_calm) = (format!("error {}", delivered.number), self.queueing.calm.is_some());
+        let error = format!("error {}", delivered.number);
+        let is_calm = self.queueing.calm.is_some();
         let verdict = match self.dice.below(100) {
             _ if delivered.number.is_multiple_of(11) => Verdict::Retry { error, delay: None },
             0..15 => Verdict::Retry { error, delay: None },
@@ -135,7 +137,7 @@ impl World {
         Ok(())
     }
 
-    /// Rule: when faults end, nothing stays given, waiting or leaving.
+    /// Rule: when faults end, nothing stays in flight, waiting or dead-lettering.
     pub(super) fn drain_queue(&mut self) -> Result<(), String> {
         let began = self.now;
         self.queueing.calm = Some(Calm { since: began + FREEZE_MAX, leaderships: self.rules.leaders.count() });
@@ -154,7 +156,8 @@ impl World {
             if self.now < began + FREEZE_MAX + LAST_PUBLISHING / 2 && self.dice.percent(30) {
                 self.write_plain()?;
             }
-            let (now, asked) = (self.now, self.one_of(Server::serves));
+            let now = self.now;
+            let asked = self.one_of(Server::serves);
             asked.map_or(Ok(()), |number| self.serve(number, |client| client.take(now, 5)))?;
             match self.dice.below(10) {
                 0 if self.has_queue() => self.serve_anywhere(Client::describe_queue)?,

@@ -110,7 +110,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.queues.bytes",
         Kind::Size(MIB, i64::MAX),
         "64MiB",
-        "Most memory for the states of queues. An open message counts 256 bytes. At the limit no new message is given.",
+        "Most memory for the states of queues. A pending message counts 256 bytes. At the limit the backlog waits.",
     ),
     works(
         "limits.http.bytes",

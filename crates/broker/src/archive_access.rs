@@ -113,8 +113,16 @@ impl ArchiveAccess {
     pub(crate) fn new(config: ArchiveConfig, metadata: Metadata, keys: KeyRing, clock: Arc<dyn Clock>) -> Arc<Self> {
         let cluster_id = metadata.state().cluster_id().to_owned();
         let archives = Archives::new(cluster_id, Arc::clone(&config.stores), keys, config.cache_bytes);
-        let (backlog, troubles, outage, losses) = Default::default();
-        Arc::new(Self { config, backlog, archives, metadata, clock, troubles, outage, losses })
+        Arc::new(Self {
+            config,
+            backlog: Default::default(),
+            archives,
+            metadata,
+            clock,
+            troubles: Default::default(),
+            outage: Default::default(),
+            losses: Default::default(),
+        })
     }
 
     /// The archives, at the locations that the cluster has agreed on.
@@ -157,7 +165,8 @@ impl ArchiveAccess {
     where
         F: Future<Output = Result<T, ArchiveError>>,
     {
-        let (end, _waiting) = (Instant::now() + self.config.read_timeout, Waiting::begin());
+        let end = Instant::now() + self.config.read_timeout;
+        let _waiting = Waiting::begin();
         let mut reason = None;
         while let Ok(result) = timeout_at(end, read(self.archives().clone())).await {
             match result {
@@ -229,10 +238,12 @@ impl Drop for Waiting {
 pub(crate) struct ColdReads(pub(crate) Arc<ArchiveAccess>);
 
 fn holder_of(ReturningReader { client, route }: ReturningReader<'_>) -> Holder {
-    let (hasher, stream) = (BuildHasherDefault::<DefaultHasher>::default(), route.stream.as_str());
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let stream = route.stream.as_str();
     let may_browse = client == ReadClient::Unnamed;
     let client = match client {
         ReadClient::Connection(number) => number,
+        ReadClient::Queue(_) | ReadClient::QueueRetries(_) | ReadClient::Link(_) => hasher.hash_one(client),
         ReadClient::Unnamed => hasher.hash_one(stream),
     };
     Holder { client, partition: hasher.hash_one((stream, route.partition.to_wire())), may_browse }
@@ -249,7 +260,8 @@ impl ArchiveReads for ColdReads {
     }
 
     fn held_block(&self, pointer: Arc<ArchivePointer>, offset: Offset, reader: ReturningReader<'_>) -> ComingBlock {
-        let (access, holder) = (Arc::clone(&self.0), holder_of(reader));
+        let access = Arc::clone(&self.0);
+        let holder = holder_of(reader);
         Box::pin(async move {
             let lost = access.losses.lock().get(&holder).cloned();
             if let Some((_, lost)) =
@@ -296,7 +308,8 @@ impl ArchiveReads for ColdReads {
 
     fn outage(&self) -> Option<String> {
         let access = &self.0;
-        let (noted, timeout) = (access.outage.lock().clone(), access.config.read_timeout);
+        let noted = access.outage.lock().clone();
+        let timeout = access.config.read_timeout;
         let is_silent = access.archives.silence() >= timeout;
         let Some((since, text)) = noted else { return is_silent.then(|| access.note_outage(&access.silence())) };
         let nanos = access.clock.now().as_nanos().saturating_sub(since.as_nanos());

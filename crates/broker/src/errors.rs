@@ -17,7 +17,7 @@ pub use administration::{
     TrimError, TrimStreamError,
 };
 pub use archive::ArchiveCallError;
-pub use links::LinkError;
+pub use links::{LinkError, LinkRefusal};
 pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};
 pub use seek::SeekError;

@@ -49,9 +49,14 @@ impl Copier {
     }
 }
 
-pub(crate) fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
-    configs.set(TopicConfigs::MIRROR, if inflow.is_some() { "true" } else { "" });
-    configs.set(TopicConfigs::INFLOW, &inflow.map(|inflow| inflow.to_string()).unwrap_or_default());
+fn set_inflow(configs: &mut TopicConfigs, inflow: Option<Inflow>) {
+    set_inflow_text(configs, &inflow.map(|inflow| inflow.to_string()).unwrap_or_default());
+}
+
+/// Makes a stream refuse publishers, and stores why. An empty text opens it to them.
+pub(crate) fn set_inflow_text(configs: &mut TopicConfigs, text: &str) {
+    configs.set(TopicConfigs::MIRROR, if text.is_empty() { "" } else { "true" });
+    configs.set(TopicConfigs::INFLOW, text);
 }
 
 impl Node {
@@ -67,8 +72,8 @@ impl Node {
         {
             stream.replicas = ReplicaCount::UpTo(count);
         }
-        let end = Instant::now() + Duration::from_secs(5);
-        Ok(StreamId::new(self.member.agreement.reach_by(Command::CreateStream(stream), end).await?.get()))
+        let deadline = Instant::now() + Duration::from_secs(5);
+        Ok(StreamId::new(self.member.agreement.reach_by(Command::CreateStream(stream), deadline).await?.get()))
     }
 
     /// Changes why the servers write to a stream. `None` opens it to publishers.

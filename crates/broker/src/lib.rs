@@ -105,7 +105,7 @@ pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
-    ElectLeaderError, ExplainError, LevelNotReached, LinkError, MinimumAboveReplicas, MoveReplicasError,
+    ElectLeaderError, ExplainError, LevelNotReached, LinkError, LinkRefusal, MinimumAboveReplicas, MoveReplicasError,
     OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TrimError, TrimStreamError,
 };
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
@@ -132,11 +132,11 @@ pub use liftbridge_partition::{
     Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MergeTerms,
     MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
     ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
-    ReadFailure, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition, StopPosition, StreamMetrics,
-    StreamPolicy, SubscribeError, SubscriptionEnd, SyncRules, Writer, record_bytes, record_copy, record_memory_bytes,
-    topic_config,
+    ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition,
+    StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SyncRules, Writer, record_bytes,
+    record_copy, record_memory_bytes, topic_config,
 };
-pub use link_service::LinkService;
+pub use link_service::{DegradedLink, LinkService};
 pub use links::{PositionCopy, PositionKind, Positions, QueueDefinition};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};

@@ -2,33 +2,34 @@
 
 mod positions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use liftbridge_auth::{Authorized, Identity, Owner};
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_coordinator::WARNING_PREFIX;
-use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, Stream};
+use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream};
 use liftbridge_partition::Publish;
 use liftbridge_schemas::Change;
 use liftbridge_types::{
     AckPolicy, BrokerId, LinkedStream, Message, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
-    StreamSettings, Timestamp, TopicConfigs,
+    StreamSettings, Timestamp,
 };
 
 pub use liftbridge_groups::PositionCopy;
 
 pub use self::positions::{PositionKind, Positions, QueueDefinition};
 use crate::broker::LinkCalls;
-use crate::errors::LinkError;
-use crate::inflows::{Copier, set_inflow};
+use crate::errors::{LinkError, LinkRefusal};
+use crate::inflows::{Copier, set_inflow_text};
 use crate::link_service::LinkService;
 use crate::node::Node;
 use crate::peers::calls::AskLinks;
 use crate::read::{LedPartition, NotLed};
+use crate::reports::CommittedOffsets;
 use crate::requests::{Fetch, FetchError, Fetched};
 use crate::schemas::{ChangeSchemas, SchemaChecker};
 use crate::streams::Inflow;
@@ -96,7 +97,8 @@ impl LinkCalls<'_> {
     /// See [`LinkError`]. After `Stale`, this server has usually heard of the other change.
     pub async fn commit(self, command: impl Into<Command>) -> Result<(), LinkError> {
         self.check_level()?;
-        let (agreement, before) = (&self.node.member.agreement, self.version());
+        let agreement = &self.node.member.agreement;
+        let before = self.version();
         let outcome = agreement.reach(command.into()).await.map_err(LinkError::from);
         if outcome == Err(LinkError::Stale) {
             agreement.catch_up_to(LogIndex::new(before + 1), CATCHING_UP_TIMEOUT).await;
@@ -107,8 +109,7 @@ impl LinkCalls<'_> {
     /// Changes settings so that only a link writes to their stream, or so that publishers do again. A publisher who is
     /// refused is told the `source`.
     pub fn set_mirror(self, settings: &mut SettingOverrides, source: Option<&str>) {
-        set_inflow(&mut settings.topic_configs, source.map(|_| Inflow::Link));
-        source.inspect(|it| settings.topic_configs.set(TopicConfigs::INFLOW, &format!("{} {it}", Inflow::Link)));
+        set_inflow_text(&mut settings.topic_configs, &source.map(Inflow::text_of_mirror).unwrap_or_default());
     }
 
     /// A partition that is led here.
@@ -117,7 +118,11 @@ impl LinkCalls<'_> {
     /// See [`NotLed`].
     pub fn led(self, stream: &StreamName, id: StreamId, partition: PartitionId) -> Result<LedPartition, NotLed> {
         let led = self.broker.reading().led(&Authorized::internal(()), stream.as_str(), partition.to_wire())?;
-        (led.id().0 == id).then_some(led).ok_or(NotLed::NotFound)
+        // A stream that was created again under this name must not be taken for the linked one.
+        if led.id().0 != id {
+            return Err(NotLed::NotFound);
+        }
+        Ok(led)
     }
 
     /// The way into such a partition.
@@ -126,16 +131,19 @@ impl LinkCalls<'_> {
     /// When it is gone.
     pub async fn copier(self, stream: &StreamName, id: StreamId, partition: PartitionId) -> Result<Copier, LinkError> {
         let copier = Copier::of(self.broker, stream, partition).await.map_err(LinkError::unavailable)?;
-        self.broker.agreed(stream.as_str()).filter(|it| it.id == id).map(|_| copier).ok_or(LinkError::Stale)
+        // The copier finds its stream by name. One that was created again must not get the old stream's batches.
+        if self.broker.agreed(stream.as_str()).is_none_or(|agreed| agreed.id != id) {
+            return Err(LinkError::Stale);
+        }
+        Ok(copier)
     }
 
-    /// The messages of partitions that a link can copy, as far as their leaders answer.
+    /// Where the committed messages of partitions begin and end. Those whose leaders do not answer are left out.
     pub async fn committed(
         self,
         partitions: BTreeSet<(StreamId, PartitionId)>,
-    ) -> Vec<((StreamId, PartitionId), Range<Offset>)> {
-        let committed = self.node.ask_committed(partitions).await;
-        committed.into_iter().map(|(partition, offsets)| (partition, offsets.start..offsets.visible_end)).collect()
+    ) -> BTreeMap<(StreamId, PartitionId), CommittedOffsets> {
+        self.node.ask_committed(partitions).await.into_iter().collect()
     }
 
     /// Reads a partition once, at whichever server leads it.
@@ -183,7 +191,7 @@ impl LinkCalls<'_> {
     /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
     pub fn schema_check(self, link: &str, stream: StreamId) -> Option<SchemaChecker> {
         // Each link has its own turns in the compute pool. An operator has chosen the merge, so it needs no right.
-        let owner = Owner::user(&format!("{}{link}", Identity::LINK_PREFIX));
+        let owner = Owner::user(QueueOwner::of_link(link).name());
         SchemaChecker::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
     }
 
@@ -192,7 +200,7 @@ impl LinkCalls<'_> {
     /// # Errors
     /// When the cluster's own registry is not in use.
     pub async fn schemas_stream(self) -> Result<Arc<Stream>, LinkError> {
-        self.broker.schemas().check_internal().map_err(|error| LinkError::Refused(error.text))?;
+        self.broker.schemas().check_internal().map_err(|error| LinkRefusal::OtherRegistry.because(error.text))?;
         self.broker.schemas().make_stream().await.map_err(LinkError::Unavailable)
     }
 
@@ -223,7 +231,7 @@ impl LinkCalls<'_> {
 
     /// Where a reader at `offset` goes on. That is another offset only in a gap that a takeover has left.
     pub fn past_gap(self, stream: &str, partition: PartitionId, offset: Offset) -> Offset {
-        let pass = |offset, gap: &std::ops::Range<Offset>| if gap.contains(&offset) { gap.end } else { offset };
+        let pass = |offset, gap: &Range<Offset>| if gap.contains(&offset) { gap.end } else { offset };
         self.state(|state| state.links().gaps(stream, partition).iter().fold(offset, pass))
     }
 }
@@ -245,19 +253,17 @@ impl Node {
 
     /// What operators should know about links. It names no stream, because they may not see all.
     pub(crate) fn link_trouble(&self) -> Option<String> {
-        let service = self.link_service()?;
-        let mut degraded = service.local_status();
-        degraded.retain(|it| it.is_degraded);
+        let degraded = self.link_service()?.degraded_links();
         if degraded.is_empty() {
             return None;
         }
-        let faulty = service.faulty_streams();
-        let (faults, warnings): (Vec<_>, Vec<_>) = degraded.iter().partition(|it| faulty.contains(&it.stream));
+
+        let (faults, warnings): (Vec<_>, Vec<_>) = degraded.iter().partition(|row| row.is_fault);
         let prefix = if faults.is_empty() { WARNING_PREFIX } else { "" };
         let named = if faults.is_empty() { warnings } else { faults };
-        let states = BTreeSet::from_iter(named.iter().map(|it| match it.link.as_str() {
+        let states = BTreeSet::from_iter(named.iter().map(|row| match row.link.as_str() {
             "" => "a stream has no link to its source".to_owned(),
-            link => format!("`{link}` is {}", it.state),
+            link => format!("`{link}` is {}", row.state),
         }));
         let states = Vec::from_iter(states.into_iter().take(8)).join(", ");
         Some(format!("{prefix}links need attention, see `links status`: {states}"))

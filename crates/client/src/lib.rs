@@ -116,7 +116,9 @@ pub use liftbridge_types::{
     SchemaSettings, SchemaType, Sequence, SettingOverrides, StreamCompression, StreamSetting, SubjectVersion,
     SyncPolicy, Timestamp, group_of_cursor,
 };
-pub use liftbridge_types::{DescribedSetting, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs};
+pub use liftbridge_types::{
+    DescribedSetting, LinkFact, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs,
+};
 #[doc(hidden)]
 pub use links::status_from_wire;
 pub use links::{LinkChange, LinkChanged, LinkOptions, LinkRules, LinkTarget, Links};

@@ -8,7 +8,7 @@ use liftbridge_access_wire::Wire;
 use liftbridge_auth::{Member, Rule};
 use liftbridge_proto::v1::change_link_request::Change;
 use liftbridge_proto::v1::{self, LinkedStreamStatus};
-use liftbridge_types::{LinkedStream, Offset, Timestamp};
+use liftbridge_types::{LinkFact, LinkedStream, Offset, Timestamp};
 
 use crate::client::Client;
 use crate::cluster::LinksClient;
@@ -90,6 +90,8 @@ pub enum LinkChange {
 pub struct LinkChanged {
     /// For people.
     pub lines: Vec<String>,
+    /// For programs: one for each line. Older servers send none.
+    pub facts: Vec<LinkFact>,
     /// The streams to which a change from [`LinkChange::Takeover`] on applies.
     pub streams: Vec<String>,
 }
@@ -115,24 +117,27 @@ impl Client {
 impl Links {
     /// Carries out a change. [`Self::status`] shows when a switch or a takeover has ended.
     pub async fn change(&self, name: &str, change: LinkChange) -> Result<LinkChanged, CallError> {
-        self.send(name, change, false).await
+        self.send(change_request(name, change)).await
     }
 
     /// What a takeover of these streams would lose.
     pub async fn plan_takeover(&self, pattern: &str) -> Result<LinkChanged, CallError> {
-        self.send(pattern, LinkChange::Takeover(None), true).await
+        self.dry_run(pattern, LinkChange::Takeover(None)).await
     }
 
     /// What a reset of these streams would delete.
     pub async fn plan_reset(&self, pattern: &str) -> Result<LinkChanged, CallError> {
-        self.send(pattern, LinkChange::Reset, true).await
+        self.dry_run(pattern, LinkChange::Reset).await
     }
 
-    async fn send(&self, name: &str, change: LinkChange, is_trial: bool) -> Result<LinkChanged, CallError> {
-        let request = v1::ChangeLinkRequest { name: name.to_owned(), is_trial, change: Some(change_to_wire(change)) };
+    async fn dry_run(&self, pattern: &str, change: LinkChange) -> Result<LinkChanged, CallError> {
+        self.send(v1::ChangeLinkRequest { is_trial: true, ..change_request(pattern, change) }).await
+    }
+
+    async fn send(&self, request: v1::ChangeLinkRequest) -> Result<LinkChanged, CallError> {
         let call = |mut it: LinksClient, request| async move { it.change_link(request).await };
-        let (v1::ChangeLinkResponse { lines, streams }, _) = self.0.router().call_any(request, call).await?;
-        Ok(LinkChanged { lines, streams })
+        let (v1::ChangeLinkResponse { lines, streams, facts }, _) = self.0.router().call_any(request, call).await?;
+        Ok(LinkChanged { lines, streams, facts: facts.into_iter().map(fact_from_wire).collect() })
     }
 
     /// How each link and each linked stream is doing.
@@ -146,8 +151,8 @@ impl Links {
     pub async fn gaps(&self, stream: &str) -> Result<BTreeMap<u32, Vec<Range<Offset>>>, CallError> {
         let request = v1::DescribeSourceRequest { patterns: vec![stream.to_owned()], known_version: 0 };
         let call = |mut it: LinksClient, request| async move { it.describe(request).await };
-        let (streams, mut gaps) =
-            (self.0.router().call_any(request, call).await?.0.streams, BTreeMap::<_, Vec<_>>::new());
+        let streams = self.0.router().call_any(request, call).await?.0.streams;
+        let mut gaps = BTreeMap::<_, Vec<_>>::new();
         for gap in streams.into_iter().filter(|it| it.name == stream).flat_map(|it| it.gaps) {
             gaps.entry(gap.partition).or_default().push(Offset::new(gap.start)..Offset::new(gap.end));
         }
@@ -167,17 +172,21 @@ impl Links {
     }
 }
 
+fn change_request(name: &str, change: LinkChange) -> v1::ChangeLinkRequest {
+    v1::ChangeLinkRequest { name: name.to_owned(), is_trial: false, change: Some(change_to_wire(change)) }
+}
+
 fn change_to_wire(change: LinkChange) -> Change {
-    let pattern = |it: LinkOptions| v1::LinkPattern {
-        pattern: it.pattern,
-        rename: it.rename,
-        groups: it.groups,
-        own_settings: it.own_settings,
-        stops_at_gap: it.stops_at_gap,
-        is_unencrypted: it.is_unencrypted,
-        ignores_schemas: it.ignores_schemas,
-        conflicts: it.conflicts,
-        replicas: it.replicas,
+    let pattern = |options: LinkOptions| v1::LinkPattern {
+        pattern: options.pattern,
+        rename: options.rename,
+        groups: options.groups,
+        own_settings: options.own_settings,
+        stops_at_gap: options.stops_at_gap,
+        is_unencrypted: options.is_unencrypted,
+        ignores_schemas: options.ignores_schemas,
+        conflicts: options.conflicts,
+        replicas: options.replicas,
         since: 0,
     };
     match change {
@@ -204,12 +213,45 @@ fn change_to_wire(change: LinkChange) -> Change {
 
 /// For the servers of a cluster.
 pub fn status_from_wire(wire: LinkedStreamStatus) -> LinkedStream {
-    let mut it = LinkedStream::default();
-    (it.link, it.stream, it.kind, it.state, it.detail) = (wire.link, wire.stream, wire.kind, wire.state, wire.detail);
-    (it.since, it.is_degraded, it.notes) = (Timestamp::from_nanos(wire.since), wire.is_degraded, wire.notes);
-    (it.lag, it.worst_lag) = (Duration::from_millis(wire.lag_ms), Duration::from_millis(wire.worst_lag_ms));
-    (it.lag_messages, it.bytes_per_second, it.copied_bytes) =
-        (wire.lag_messages, wire.bytes_per_second, wire.copied_bytes);
-    (it.missed_offsets, it.conflicts, it.restarts) = (wire.missed_offsets, wire.conflicts, wire.restarts);
-    it
+    let mut status = LinkedStream::default();
+    status.link = wire.link;
+    status.stream = wire.stream;
+    status.kind = wire.kind;
+    status.state = wire.state;
+    status.detail = wire.detail;
+    status.since = Timestamp::from_nanos(wire.since);
+    status.is_degraded = wire.is_degraded;
+    status.notes = wire.notes;
+    status.lag = Duration::from_millis(wire.lag_ms);
+    status.worst_lag = Duration::from_millis(wire.worst_lag_ms);
+    status.lag_messages = wire.lag_messages;
+    status.bytes_per_second = wire.bytes_per_second;
+    status.copied_bytes = wire.copied_bytes;
+    status.missed_offsets = wire.missed_offsets;
+    status.conflicts = wire.conflicts;
+    status.restarts = wire.restarts;
+    status.facts = wire.facts.into_iter().map(fact_from_wire).collect();
+    status
+}
+
+fn fact_from_wire(wire: v1::LinkFact) -> LinkFact {
+    let unless_empty = |text: String| if text.is_empty() { None } else { Some(text) };
+    let mut fact = LinkFact::default();
+    fact.kind = wire.kind;
+    fact.text = wire.text;
+    fact.link = unless_empty(wire.link);
+    fact.stream = unless_empty(wire.stream);
+    fact.source_stream = unless_empty(wire.source_stream);
+    fact.cluster_id = unless_empty(wire.cluster_id);
+    fact.state = unless_empty(wire.state);
+    fact.group = unless_empty(wire.group);
+    fact.partition = wire.partition;
+    fact.first_offset = wire.first_offset.map(Offset::new);
+    fact.last_offset = wire.last_offset.map(Offset::new);
+    fact.next_offset = wire.next_offset.map(Offset::new);
+    fact.count = wire.count;
+    fact.lag = wire.lag_ms.map(Duration::from_millis);
+    fact.time = wire.time.map(Timestamp::from_nanos);
+    fact.limit_bytes = wire.limit_bytes;
+    fact
 }

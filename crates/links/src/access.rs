@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use liftbridge_access_wire::Wire;
 use liftbridge_auth::{Named, Resource, Rule, Scope, Target};
-use liftbridge_broker::LinkError;
+use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::{LinkRulesResponse, PositionsRequest, Role};
 
 use crate::Links;
-use crate::controller::refused;
+
 use crate::source::{group_name, positions_from_wire};
 
 impl Links {
@@ -19,7 +19,8 @@ impl Links {
     /// When the source does not answer, or does not show its rules to the link.
     pub async fn rules(&self, link: &str) -> Result<LinkRulesResponse, LinkError> {
         let link = self.link(link)?;
-        let (remote, mut streams) = (self.remote(&link), self.linked_streams());
+        let remote = self.remote(&link);
+        let mut streams = self.linked_streams();
         streams.retain(|own| own.sources_in(&link.stored.cluster_id).any(|it| it.stream == own.name()));
         let request =
             PositionsRequest { streams: streams.iter().map(|it| it.name().to_owned()).collect(), known_digest: None };
@@ -27,10 +28,13 @@ impl Links {
         let groups = BTreeSet::from_iter(
             positions.into_iter().filter_map(positions_from_wire).map(|it| group_name(&it).to_owned()),
         );
+
         let access =
             remote.builder(&remote.current_server())?.connect().await.map_err(LinkError::unavailable)?.access();
-        let (rules, mut roles) =
-            (access.rules(None, None).await.map_err(refused)?.rules, access.roles().await.map_err(refused)?);
+        let source_refused = |error| LinkRefusal::SourceRefused.because(error);
+        let rules = access.rules(None, None).await.map_err(source_refused)?.rules;
+        let mut roles = access.roles().await.map_err(source_refused)?;
+
         let linked =
             streams.iter().map(|it| Resource::stream(it.name())).chain(groups.iter().map(|it| Resource::group(it)));
         let linked = Vec::from_iter(linked);
@@ -41,6 +45,7 @@ impl Links {
             Vec::from_iter(reached.map(|name| Rule { scope: scope(name), ..rule.clone() }))
         };
         let rules = BTreeSet::from_iter(rules.iter().flat_map(narrowed));
+
         roles
             .retain(|role| rules.iter().any(|rule| matches!(&rule.target, Target::Role(name) if **name == *role.name)));
         let roles = roles

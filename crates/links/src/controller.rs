@@ -15,8 +15,10 @@ use liftbridge_proto::v1::{DescribeSourceRequest, LinkedStreamStatus, SourceDesc
 use liftbridge_types::StreamId;
 use tokio::time::Instant;
 
-pub(crate) use self::adopting::{MatchedStream, refused};
+pub(crate) use self::adopting::MatchedStream;
 pub(crate) use self::following::matching_pattern;
+pub(crate) use self::handovers::TakeoverWork;
+use self::positions::SyncMode;
 use crate::Links;
 use crate::local_status::StatusEntry;
 use crate::remote::RemoteCluster;
@@ -29,12 +31,13 @@ const SWITCH_INTERVAL: Duration = Duration::from_millis(50);
 /// A right at the source can change without a new version there.
 const DESCRIPTION_AGE_MAX: Duration = Duration::from_mins(1);
 
+/// Keeps the streams of one link in line with their source, and drives their handovers.
 pub(crate) struct LinkController {
     links: Arc<Links>,
     link: Arc<Link>,
     remote: Arc<RemoteCluster>,
     source: SourceDescription,
-    last_describe: Option<(Vec<String>, Instant)>,
+    last_describe: Option<LastDescribe>,
     /// The version here at which all streams were in line with `source`.
     reconciled_version: Option<u64>,
     /// What the last look at the streams has found, by their names here.
@@ -42,6 +45,12 @@ pub(crate) struct LinkController {
     /// The switches for which the source is demoted, by generation.
     demoted: BTreeMap<StreamId, u64>,
     positions: positions::PositionSync,
+}
+
+/// The request that has brought the present description of the source.
+struct LastDescribe {
+    patterns: Vec<String>,
+    at: Instant,
 }
 
 /// What a round has found, by stream. The empty name stands for the link.
@@ -53,7 +62,7 @@ impl StatusEntries {
         &mut self.0.entry(stream.to_owned()).or_default().status
     }
 
-    fn add(&mut self, stream: &str, CopyStatus { state, detail, severity }: CopyStatus) {
+    fn add(&mut self, stream: &str, CopyStatus { state, detail, severity, .. }: CopyStatus) {
         let found = self.0.entry(stream.to_owned()).or_default();
         if found.status.state.is_empty() || State::from_name(&found.status.state) < state {
             found.status.state = state.name().to_owned();
@@ -67,19 +76,30 @@ impl StatusEntries {
 
 impl LinkController {
     pub(crate) fn new(links: &Arc<Links>, link: &Arc<Link>) -> Self {
-        let (source, last_describe, reconciled_version, stream_errors, demoted, positions) = Default::default();
-        let (links, remote, link) = (Arc::clone(links), links.remote(link), Arc::clone(link));
-        Self { links, link, remote, source, last_describe, reconciled_version, stream_errors, demoted, positions }
+        Self {
+            links: Arc::clone(links),
+            link: Arc::clone(link),
+            remote: links.remote(link),
+            source: SourceDescription::default(),
+            last_describe: None,
+            reconciled_version: None,
+            stream_errors: Vec::new(),
+            demoted: BTreeMap::new(),
+            positions: positions::PositionSync::default(),
+        }
     }
 
     pub(crate) async fn run(mut self) {
         loop {
-            let (version, mut entries) = (self.links.local().version(), StatusEntries::default());
+            let version = self.links.local().version();
+            let mut entries = StatusEntries::default();
             let cluster_id = &self.link.stored.cluster_id;
             let mut streams = self.links.linked_streams();
-            streams
-                .retain(|it| it.sources_in(cluster_id).chain(&it.stored.rival).any(|it| it.cluster_id == *cluster_id));
+            streams.retain(|stream| {
+                stream.sources_in(cluster_id).chain(&stream.stored.rival).any(|it| it.cluster_id == *cluster_id)
+            });
             let is_switching = streams.iter().any(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(_))));
+
             let outcome = Box::pin(self.round(&streams, version, &mut entries)).await;
             let pause = if is_switching && outcome.is_ok() { SWITCH_INTERVAL } else { ROUND_INTERVAL };
             entries.add("", outcome.err().unwrap_or_else(|| State::Connected.because("")));
@@ -91,27 +111,33 @@ impl LinkController {
     }
 
     async fn round(&mut self, streams: &[Stream], version: u64, entries: &mut StatusEntries) -> Result<(), CopyStatus> {
-        // What is ready before the source is asked has its last partitions and positions afterwards.
+        // Readiness is read before the source is asked. So the partitions and positions that this round sees are from
+        // after the source was demoted, and a finished switch misses none.
         let ready = Vec::from_iter(streams.iter().filter(|it| self.links.is_ready_to_switch(it)));
         self.give_up_late_switches(streams).await?;
 
         self.describe(streams).await?;
         self.demote(streams, entries).await;
+
         if self.reconciled_version != Some(version) {
             self.stream_errors = self.follow(streams).await;
             // What only waits is tried again in the next round.
             self.reconciled_version =
                 self.stream_errors.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
-        self.stream_errors.iter().for_each(|(name, status)| entries.add(name, status.clone()));
-        self.copy_positions(streams, !ready.is_empty(), entries).await.map_err(
-            |CopyStatus { state, detail, .. }| {
-                state.because(format_args!("the positions of groups are not copied: {detail}"))
-            },
-        )?;
+        for (name, status) in &self.stream_errors {
+            entries.add(name, status.clone());
+        }
+
+        // No switch finishes without the last positions, or its groups would read messages again.
+        let mode = if ready.is_empty() { SyncMode::Periodic } else { SyncMode::EndOfSwitch };
+        if let Err(CopyStatus { state, detail, .. }) = self.copy_positions(streams, mode, entries).await {
+            return Err(state.because(format_args!("the positions of groups are not copied: {detail}")));
+        }
         self.finish_switches(&ready).await
     }
 
+    /// Brings `self.source` up to date. The source sends no streams if its version is the known one.
     async fn describe(&mut self, streams: &[Stream]) -> Result<(), CopyStatus> {
         let stored = &self.link.stored;
         let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
@@ -120,17 +146,19 @@ impl LinkController {
             .flat_map(|it| it.sources_in(&stored.cluster_id).chain(&it.stored.rival))
             .map(|it| &it.stream);
         let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
+
         let is_known = self
             .last_describe
             .as_ref()
-            .is_some_and(|(last_describe, at)| *last_describe == patterns && at.elapsed() < DESCRIPTION_AGE_MAX);
+            .is_some_and(|last| last.patterns == patterns && last.at.elapsed() < DESCRIPTION_AGE_MAX);
         let known_version = if is_known { self.source.version } else { 0 };
         let mut found =
             self.remote.describe(DescribeSourceRequest { patterns: patterns.clone(), known_version }).await?;
         if found.version != known_version {
             found.streams.sort_by(|one, other| one.name.cmp(&other.name));
-            (self.source, self.last_describe, self.reconciled_version) =
-                (found, Some((patterns, Instant::now())), None);
+            self.source = found;
+            self.last_describe = Some(LastDescribe { patterns, at: Instant::now() });
+            self.reconciled_version = None;
         }
         Ok(())
     }
@@ -146,7 +174,8 @@ impl LinkController {
     }
 
     fn publish_status(&self, entries: StatusEntries) {
-        let (now, mut local_status) = (self.links.local().now().as_nanos(), self.links.local_status.lock());
+        let now = self.links.local().now().as_nanos();
+        let mut local_status = self.links.local_status.lock();
         let before = local_status.entries.remove(&self.link.name).unwrap_or_default();
         let before = before.iter().map(|StatusEntry { status, .. }| ((&status.stream, &status.state), status.since));
         let before = BTreeMap::from_iter(before);

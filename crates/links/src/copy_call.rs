@@ -27,7 +27,7 @@ const COMMAND_BATCH_MAX: usize = 512;
 /// A piece is one read of the source, which has at most one batch beyond its target.
 const PIECE_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX as usize;
 
-/// The channels need no bound: each slot sends two orders, and one more for each piece that the credit has allowed.
+/// The channels need no bound: each slot sends two commands, and one more for each piece that the credit has allowed.
 #[derive(Debug)]
 enum SlotCommand {
     Want(CopyWant, UnboundedSender<ReceivedPiece>),
@@ -35,6 +35,7 @@ enum SlotCommand {
     Release(u64),
 }
 
+/// The handle of the one call that carries all partitions from one server of the source.
 #[derive(Debug)]
 pub(crate) struct CopyCall {
     commands: UnboundedSender<SlotCommand>,
@@ -77,26 +78,26 @@ pub(crate) struct ReceivedPiece {
 }
 
 impl CopyCall {
-    pub(crate) fn begin(remote: &Arc<RemoteCluster>, address: &str, compresses: bool) -> Self {
+    pub(crate) fn begin(remote: &Arc<RemoteCluster>, address: &str) -> Self {
         let (commands, inbox) = unbounded_channel();
         let health = Arc::new(CallHealth::new());
-        let (credit, slots, parts) = Default::default();
+
         let mut receiver = Receiver {
             remote: Arc::clone(remote),
             commands: commands.clone(),
             inbox,
             health: Arc::clone(&health),
             began: Instant::now(),
-            credit,
-            slots,
-            parts,
+            credit: Credit::default(),
+            slots: HashMap::new(),
+            partial: PartialPiece::default(),
         };
         let address = address.to_owned();
         tokio::spawn(async move {
-            receiver.remote.count_call(true);
-            let outcome = receiver.run(&address, compresses).await;
+            receiver.remote.on_call_begun();
+            let outcome = receiver.run(&address).await;
             let _ = receiver.health.failure.set(outcome.err().unwrap_or_else(|| waiting("the call was idle")));
-            receiver.remote.count_call(false);
+            receiver.remote.on_call_ended();
         });
         Self { commands, health, last_slot: AtomicU64::new(0) }
     }
@@ -106,7 +107,8 @@ impl CopyCall {
     }
 
     pub(crate) fn want(&self, want: CopyWant) -> Slot {
-        let (number, (sender, pieces)) = (self.last_slot.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
+        let number = self.last_slot.fetch_add(1, Ordering::Relaxed) + 1;
+        let (sender, pieces) = unbounded_channel();
         let _ = self.commands.send(SlotCommand::Want(CopyWant { slot: number, ..want }, sender));
         Slot { number, commands: self.commands.clone(), health: Arc::clone(&self.health), pieces }
     }
@@ -136,7 +138,9 @@ impl Drop for Slot {
 
 impl ReceivedPiece {
     pub(crate) fn release(&mut self) {
-        if let Some(commands) = self.commands.take().filter(|_| !self.piece.batches.is_empty()) {
+        if let Some(commands) = self.commands.take()
+            && !self.piece.batches.is_empty()
+        {
             let _ = commands.send(SlotCommand::Release(self.piece.batches.len() as u64));
         }
     }
@@ -148,18 +152,18 @@ impl ReceivedPiece {
 
     /// Nothing of a piece is stored unless all of it verifies.
     pub(crate) fn batches(&self) -> Result<Vec<Batch>, CopyStatus> {
-        let refused = |error: &dyn std::fmt::Display| {
+        let invalid = |error: &dyn std::fmt::Display| {
             State::Refused.because(format_args!("a batch of the source cannot be stored: {error}"))
         };
         let mut rest = match self.piece.plain_bytes as usize {
             0 => self.piece.batches.clone(),
             bytes => zstd::bulk::decompress(&self.piece.batches, bytes.min(PIECE_BYTES_MAX))
-                .map_err(|it| refused(&it))?
+                .map_err(|it| invalid(&it))?
                 .into(),
         };
         let mut batches = Vec::new();
         while !rest.is_empty() {
-            let batch = Batch::parse(&rest).map_err(|it| refused(&it))?;
+            let batch = Batch::parse(&rest).map_err(|it| invalid(&it))?;
             rest = rest.slice(batch.bytes().len()..);
             batches.push(batch);
         }
@@ -181,25 +185,34 @@ struct Receiver {
     began: Instant,
     credit: Credit,
     slots: HashMap<u64, UnboundedSender<ReceivedPiece>>,
-    /// The slot and the first parts of a piece.
-    parts: (u64, BytesMut),
+    partial: PartialPiece,
+}
+
+/// The parts of a piece that have arrived so far.
+#[derive(Default)]
+struct PartialPiece {
+    slot: u64,
+    bytes: BytesMut,
 }
 
 impl Receiver {
     /// Ends without an error when no partition needs the call.
-    async fn run(&mut self, address: &str, compresses: bool) -> Result<(), CopyStatus> {
+    async fn run(&mut self, address: &str) -> Result<(), CopyStatus> {
         let (requests, sent) = unbounded_channel();
         let _ = requests.send(CopyRequest {
             cluster_id: self.remote.cluster_id.clone(),
-            compresses,
+            compresses: self.remote.compresses_from(address),
             ..CopyRequest::default()
         });
-        let (server, silent) = (self.remote.dial(address)?, || waiting("the source has been silent for a minute"));
+        let server = self.remote.dial(address)?;
+        let silent = || waiting("the source has been silent for a minute");
         let opening = timeout(IDLE_TIMEOUT, server.copy(UnboundedReceiverStream::new(sent).boxed()));
         let mut pieces = opening.await.map_err(|_| silent())??;
+
         let mut ticks = interval(if self.remote.call_limits().bytes_per_second > 0 { RATE_TICK } else { TICK });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut needed_at, mut commands) = (Instant::now(), Vec::new());
+        let mut needed_at = Instant::now();
+        let mut commands = Vec::new();
         loop {
             let mut request = CopyRequest::default();
             tokio::select! {
@@ -241,22 +254,25 @@ impl Receiver {
     fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), CopyStatus> {
         if !piece.batches.is_empty() {
             // The source has dropped the rest of a piece whose slot was stopped.
-            if self.parts.0 != piece.slot {
-                self.parts = (piece.slot, BytesMut::new());
+            if self.partial.slot != piece.slot {
+                self.partial = PartialPiece { slot: piece.slot, bytes: BytesMut::new() };
             }
+
+            // Without these bounds, a faulty source could fill the memory of this server.
             let is_within_credit = self.credit.on_received(piece.batches.len() as u64, self.began.elapsed());
-            if !is_within_credit || self.parts.1.len() > PIECE_BYTES_MAX {
+            if !is_within_credit || self.partial.bytes.len() > PIECE_BYTES_MAX {
                 return Err(State::Refused.because("the source sends more than it may"));
             }
-            if piece.goes_on || !self.parts.1.is_empty() {
-                self.parts.1.extend_from_slice(&piece.batches);
+            if piece.goes_on || !self.partial.bytes.is_empty() {
+                self.partial.bytes.extend_from_slice(&piece.batches);
                 if piece.goes_on {
                     return Ok(());
                 }
-                piece.batches = Bytes::from(std::mem::take(&mut self.parts.1));
+                piece.batches = Bytes::from(std::mem::take(&mut self.partial.bytes));
             }
             self.credit.hold(piece.batches.len() as u64);
         }
+
         let received = ReceivedPiece { piece, commands: Some(self.commands.clone()) };
         if let Some(slot) = self.slots.get(&received.piece.slot) {
             let _ = slot.send(received);

@@ -23,6 +23,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::copy_call::{ReceivedPiece, Slot};
+use crate::facts::Cause;
 use crate::local_status::FetcherStats;
 use crate::rules::conflicts::ConflictPolicy;
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
@@ -36,7 +37,7 @@ const STUCK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 const OPEN_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a round may hold up the other partitions of its call.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
-/// A round that waits for a replica keeps its room. So it gives up after this time.
+/// A round that waits for a replica keeps its memory. So it gives up after this time.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 2;
 /// About the most bytes that one partition commits at once.
@@ -44,7 +45,7 @@ const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The most missed ranges that a partition remembers.
 const MISSED_RANGES_MAX: usize = 16;
 
-/// All that a feed is made from. If any of it changes, the feed begins anew.
+/// All that a fetcher is made from. If any of it changes, the fetcher begins anew.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Assignment {
     pub(crate) partition: PartitionId,
@@ -59,9 +60,13 @@ pub(crate) struct Assignment {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FetcherMode {
+    /// Copies at the source's offsets.
     Mirror,
+    /// The same, and reports when it has the last message of the demoted source.
     Switch { generation: u64 },
+    /// Copies nothing, and appends a gap.
     Takeover { generation: u64, skipped: u64 },
+    /// Copies to new offsets.
     Merge(ConflictPolicy),
 }
 
@@ -72,7 +77,7 @@ pub(crate) struct Fetcher {
     pub(crate) stats: Arc<Mutex<FetcherStats>>,
 }
 
-/// Pieces that have come together, and the room to unpack them.
+/// Pieces that have come together, and the memory to unpack them.
 struct Round<'a> {
     pieces: Vec<ReceivedPiece>,
     _permit: Option<SemaphorePermit<'a>>,
@@ -90,7 +95,8 @@ impl Fetcher {
         let mut pause = BACKOFF_MIN;
         self.stats.lock().on_new_fetcher();
         loop {
-            let (began, copied_bytes) = (Instant::now(), self.stats.lock().copied_bytes);
+            let began = Instant::now();
+            let copied_bytes = self.stats.lock().copied_bytes;
             let Err(status) = self.attempt().await;
             // `links accept` ends some states. They are checked often.
             let pause_max = match status.state {
@@ -101,10 +107,11 @@ impl Fetcher {
             let has_worked = began.elapsed() > STUCK_BACKOFF_MAX || self.stats.lock().copied_bytes > copied_bytes;
             pause = if has_worked { BACKOFF_MIN } else { (pause * 2).min(pause_max) };
             self.stats.lock().on_stopped(status, self.links.local().now());
-            // A takeover needs it, also on another leader.
+
+            // A takeover must skip all offsets that the source is known to have used, also under another leader.
             let unreached_end = self.stats.lock().end_to_save();
             if let Some(end) = unreached_end
-                && self.update_progress(|feed| feed.source_end = end.get()).await.is_ok()
+                && self.update_progress(|progress| progress.source_end = end.get()).await.is_ok()
             {
                 self.stats.lock().on_end_saved();
             }
@@ -113,16 +120,21 @@ impl Fetcher {
     }
 
     async fn attempt(&self) -> Result<Infallible, CopyStatus> {
-        let (here, agreed) = (self.links.local(), &self.stream.agreed);
+        let here = self.links.local();
+        let agreed = &self.stream.agreed;
+
+        // The partition must have heard that it is a mirror. Until then, publishers can still move its end.
         if here.version() < self.stream.version {
             here.version_after(self.stream.version - 1).await;
         }
+
         let partition =
             here.state(|it| it.streams().get(agreed.name.as_str())?.partition(self.assignment.partition).cloned());
         if partition.is_some_and(|it| it.readonly || it.paused && !it.paused_itself) {
             let paused = State::Refused.because("the partition is paused or read-only here: end that with `streams`");
             return Err(paused.caused_by_user());
         }
+
         let led = here.led(&agreed.name, agreed.id, self.assignment.partition);
         let led = led.map_err(|_| waiting("the partition has no leader here"))?;
         match self.assignment.mode {
@@ -139,16 +151,16 @@ impl Fetcher {
     }
 
     fn progress(&self) -> StoredFeed {
-        let notes = self.links.partition_state(&self.stream, self.assignment.partition);
-        notes.progress(self.assignment.source.identity, self.assignment.source_partition).cloned().unwrap_or_default()
+        let state = self.links.partition_state(&self.stream, self.assignment.partition);
+        state.progress(self.assignment.source.identity, self.assignment.source_partition).cloned().unwrap_or_default()
     }
 
     async fn update_progress(&self, change: impl Fn(&mut StoredFeed)) -> Result<(), CopyStatus> {
         let Assignment { partition, source, source_partition, .. } = &self.assignment;
-        let noted = self.links.update_partition_state(&self.stream, *partition, |it| {
-            change(it.progress_mut(source.identity, *source_partition))
+        let saving = self.links.update_partition_state(&self.stream, *partition, |state| {
+            change(state.progress_mut(source.identity, *source_partition))
         });
-        Ok(noted.await?)
+        Ok(saving.await?)
     }
 
     fn link(&self) -> Result<&Link, CopyStatus> {
@@ -189,20 +201,24 @@ impl Fetcher {
         Err(waiting("the servers of the source name different leaders").into())
     }
 
+    /// Gathers the pieces that have arrived, so that they are committed together.
     async fn round(&self, first: ReceivedPiece, slot: &mut Slot) -> Result<Round<'_>, CopyStatus> {
-        let (mut bytes, mut pieces) = (first.bytes(), vec![first]);
+        let mut bytes = first.bytes();
+        let mut pieces = vec![first];
         while bytes < ROUND_BYTES_MAX
             && let Some(more) = slot.try_next()
         {
             bytes += more.bytes();
             pieces.push(more);
         }
-        let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
-        let room = timeout(APPEND_TIMEOUT, self.links.unpacked.acquire_many(room)).await;
-        let _permit = room.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
+
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(UNPACKED_BYTES_MAX);
+        let acquired = timeout(APPEND_TIMEOUT, self.links.unpacked.acquire_many(permits)).await;
+        let _permit = acquired.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
         pieces.iter_mut().for_each(ReceivedPiece::release);
-        let last = pieces.iter().rfind(|it| it.piece.stop.is_none());
-        last.inspect(|last| self.stats.lock().source_end = Offset::new(last.piece.end));
+        if let Some(last) = pieces.iter().rfind(|it| it.piece.stop.is_none()) {
+            self.stats.lock().source_end = Offset::new(last.piece.end);
+        }
         Ok(Round { pieces, _permit })
     }
 
@@ -217,7 +233,8 @@ impl Fetcher {
             Some(_) => waiting("the last messages wait for their schema check, or to be stored here").caused_by_user(),
             None => waiting("the last messages wait for the clock, the disk or a replica here"),
         };
-        let (mut slot, mut storing) = (Some(slot), pin!(storing));
+        let mut slot = Some(slot);
+        let mut storing = pin!(storing);
         loop {
             if let Ok(stored) = timeout(ROUND_TIMEOUT, &mut storing).await {
                 return stored.and_then(|()| slot.ok_or_else(slow));
@@ -228,9 +245,10 @@ impl Fetcher {
         }
     }
 
-    /// The present ones. A feed outlasts their changes.
+    /// The stream's present settings. A fetcher is not restarted when they change.
     fn settings(&self) -> StreamSettings {
-        let (here, first) = (self.links.local(), &self.stream.agreed);
+        let here = self.links.local();
+        let first = &self.stream.agreed;
         here.effective_settings(
             &here.state(|it| it.streams().get(first.name.as_str()).cloned()).as_ref().unwrap_or(first).overrides,
         )
@@ -243,31 +261,31 @@ impl Fetcher {
 
     /// Records that the source has lost these offsets. Fails if the copy has to wait for `links accept`.
     async fn record_missed(&self, offsets: &Range<Offset>) -> Result<(), CopyStatus> {
-        let (notes, missed) = (self.progress(), State::Missed.name());
+        let saved = self.progress();
+        let missed = State::Missed.name();
         let lost = span(self.assignment.partition, offsets);
-        if notes.missed.contains(&lost) {
+        if saved.missed.contains(&lost) {
             return Ok(());
         }
         let stops = self.assignment.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
-        if stops && notes.accepted != missed {
-            self.update_progress(|feed| missed.clone_into(&mut feed.objection)).await?;
-            return Err(State::Missed.because(format_args!(
-                "the source has lost offsets {} to {}",
-                lost.start,
-                lost.end - 1
-            )));
+        if stops && saved.accepted != missed {
+            self.update_progress(|progress| missed.clone_into(&mut progress.objection)).await?;
+            return Err(State::Missed.because_of(Cause::StoppedAtLoss { offsets: lost.start..lost.end }));
         }
-        self.update_progress(|feed| {
-            feed.missed.drain(..feed.missed.len().saturating_sub(MISSED_RANGES_MAX - 1));
-            feed.missed.push(lost);
-            (feed.objection, feed.accepted) = (if stops { String::new() } else { missed.to_owned() }, String::new());
+
+        // A copy that goes on by itself still shows `missed` until an operator has accepted the loss.
+        self.update_progress(|progress| {
+            progress.missed.drain(..progress.missed.len().saturating_sub(MISSED_RANGES_MAX - 1));
+            progress.missed.push(lost);
+            progress.objection = if stops { String::new() } else { missed.to_owned() };
+            progress.accepted = String::new();
         })
         .await?;
         self.stats.lock().missed_offsets += lost.end - lost.start;
         Ok(())
     }
 
-    /// Tells the gauge that all of a piece is stored.
+    /// Records in the statistics that all of a piece is stored.
     fn on_stored(&self, received: &ReceivedPiece, batches: &[Batch]) {
         let time = batches.last().map(|batch| batch.header().latest_time());
         self.stats.lock().on_piece(&received.piece, received.bytes() as u64, time, self.links.local().now());
@@ -279,14 +297,21 @@ fn verified_batches(received: &ReceivedPiece, next: Offset, bytes_max: usize) ->
     if let Some(stop) = &received.piece.stop {
         return Err(stop.clone().into());
     }
-    let (batches, mut end) = (received.batches()?, next);
-    let is_joined =
-        batches.iter().all(|it| std::mem::replace(&mut end, it.header().end_offset()) == it.header().base_offset);
+
+    // A hole between the batches would lose messages in silence, and an overlap would repeat some.
+    let batches = received.batches()?;
+    let mut end = next;
+    let mut is_joined = true;
+    for batch in &batches {
+        is_joined &= batch.header().base_offset == end;
+        end = batch.header().end_offset();
+    }
     let ends_right =
         if batches.is_empty() { received.piece.next >= next.get() } else { received.piece.next == end.get() };
     if received.piece.start != next.get() || !is_joined || !ends_right {
         return Err(State::Refused.because(format_args!("the source has not sent the offsets from {next} on")));
     }
+
     let mut large = batches
         .iter()
         .filter(|it| it.bytes().len().max(it.unpacked_bytes()) > bytes_max)
@@ -294,12 +319,8 @@ fn verified_batches(received: &ReceivedPiece, next: Offset, bytes_max: usize) ->
         .flatten();
     match large.find(|it| it.value.len() + it.key.as_ref().map_or(0, |key| key.len()) > bytes_max) {
         Some(record) => {
-            let too_large = State::Refused.because(format_args!(
-                "message {} is above this cluster's limit of {bytes_max} bytes: raise \
-                 `clustering.replication.max.bytes`",
-                record.offset
-            ));
-            Err(too_large.caused_by_user())
+            let too_large = Cause::TooLarge { offset: record.offset.get(), limit_bytes: bytes_max as u64 };
+            Err(State::Refused.because_of(too_large).caused_by_user())
         }
         None => Ok(batches),
     }
@@ -308,7 +329,8 @@ fn verified_batches(received: &ReceivedPiece, next: Offset, bytes_max: usize) ->
 /// The end of the log, once all of it is committed and decided.
 async fn stable_end(led: &LedPartition) -> Result<Offset, CopyStatus> {
     loop {
-        let (changed, end) = (pin!(led.changed()), led.status().log_end);
+        let changed = pin!(led.changed());
+        let end = led.status().log_end;
         if !led.is_still_led() {
             return Err(waiting("the partition has another leader here"));
         }

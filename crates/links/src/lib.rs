@@ -1,6 +1,44 @@
 //! Links between clusters. A link belongs to the cluster that stores: each partition's leader pulls from the leader in
 //! the source. `docs/federation.md` is the manual.
 //!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | source | the cluster, or its stream, from which a link copies |
+//! | mirror | a read-only copy with the source's offsets |
+//! | merge | a writable stream that also gets the messages published in a source, at new offsets |
+//! | identity | the time at which a stream was created. Mirrors inherit it, so it names the stream in all clusters |
+//! | switch | a planned exchange of roles between a mirror and its source. Nothing is lost |
+//! | takeover | a mirror becomes writable without the consent of its source |
+//! | handover | a switch or a takeover that is under way |
+//! | promote, demote | to make a mirror writable, and to make a writable stream a mirror |
+//! | generation | a number that each handover raises. It tells a new request from a late one |
+//! | competing source | a former source that has not confirmed a takeover, and may still take writes |
+//! | rejoin | a stream becomes a mirror of the cluster that has taken it over |
+//! | gap | the offsets that a takeover skips, because the former source may have used them |
+//! | stray | a message of the former source that the mirror lacked at a takeover |
+//! | mark | the offset, time and checksum of one message. Two logs whose marks differ have *parted* |
+//! | want, slot, piece | in a `Copy` call: the request for a partition, its number, and one answer with batches |
+//! | local write | a record here that has the same key as a merged one |
+//! | incarnation | a merge's run between two partings of its source. Each has its own producer id |
+//!
+//! The protobuf messages call a competing source `rival`, and the progress of a fetcher `StoredFeed`.
+//!
+//! # The way of one copied batch
+//!
+//! 1. A `fetcher` runs on the partition's leader. It asks for what follows its log, and sends its last mark.
+//! 2. The request passes [`port`]: by gRPC in a server, and in memory in the simulator.
+//! 3. `source::copying` in the other cluster compares the mark, and sends batches as far as its credit reaches.
+//! 4. The fetcher verifies them, and appends them through the broker's `inflows`, as restores and imports do. The
+//!    partition refuses a merged batch if a publisher has written one of its keys meanwhile.
+//!
+//! # Which cluster may write
+//!
+//! Begin at `rules::roles`, which has the steps of a switch, a takeover and a rejoin.
+//!
+//! # Modules
+//!
 //! | module | job |
 //! |---|---|
 //! | `rules` | marks, gaps, credit, conflicts, positions, settings and roles; no I/O |
@@ -10,14 +48,16 @@
 //! | [`port`], `remote`, `copy_call` | the way to another cluster, and the call that carries the batches |
 //! | `fetcher` | one partition's copy of one other partition, on its leader |
 //! | `controller` | the controller's part: new streams, settings, positions, switches and takeovers |
-//! | `supervisor` | starts and ends feeds and stewards as the metadata changes |
+//! | `supervisor` | starts and ends fetchers and link controllers as the metadata changes |
 //! | `commands`, `failover`, `strays`, `access` | what operators ask for |
-//! | `local_status`, `status` | how the links are doing |
+//! | `state`, `local_status`, `status` | how the links are doing |
+//! | `facts` | what operators are told, as sentences and as fields |
 
 mod access;
 mod commands;
 mod controller;
 mod copy_call;
+mod facts;
 mod failover;
 mod fetcher;
 mod local_log;
@@ -77,21 +117,30 @@ pub struct Links {
     local_status: Mutex<local_status::LocalStatus>,
     /// The calls that share [`LinksConfig::bytes_max`].
     call_count: Arc<AtomicUsize>,
-    /// The feeds that share the memory for keys.
+    /// The fetchers that share the memory for keys.
     index_count: AtomicUsize,
+    /// One permit for each byte of [`UNPACKED_BYTES_MAX`].
     unpacked: Semaphore,
 }
 
 impl Links {
     /// Links that answer, but copy nothing until they [run](Self::run). Without a `dialer` they use gRPC.
     pub fn new(broker: Broker, config: LinksConfig, dialer: Option<Arc<dyn port::Dialer>>) -> Arc<Self> {
-        let (remotes, local_status, call_count, index_count) = Default::default();
-        let unpacked = Semaphore::new(UNPACKED_BYTES_MAX as usize);
-        let links = Arc::new(Self { broker, config, dialer, remotes, local_status, call_count, index_count, unpacked });
+        let links = Arc::new(Self {
+            broker,
+            config,
+            dialer,
+            remotes: Mutex::default(),
+            local_status: Mutex::default(),
+            call_count: Arc::default(),
+            index_count: AtomicUsize::new(0),
+            unpacked: Semaphore::new(UNPACKED_BYTES_MAX as usize),
+        });
         links.local().serve(Arc::downgrade(&links) as Weak<dyn LinkService>);
         links
     }
 
+    /// The broker of this server, as opposed to a remote cluster.
     fn local(&self) -> LinkCalls<'_> {
         self.broker.links()
     }

@@ -1,9 +1,8 @@
 //! Reads a partition that is led here, from both tiers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use liftbridge_broker::{LedPartition, ReadFailure};
+use liftbridge_broker::{LedPartition, ReadClient, ReadFailure, ReadOutcome};
 use liftbridge_commitlog::{Batch, BatchRole};
 use liftbridge_proto::v1::CopyMark;
 use liftbridge_types::Offset;
@@ -11,16 +10,13 @@ use liftbridge_types::Offset;
 use crate::rules::marks::mark_in;
 use crate::state::{CopyStatus, waiting};
 
-/// How long a read waits for a block before it looks whether the store is down.
-pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// About the most bytes of one read.
 pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
 
-/// The archive reads ahead for each reader. These numbers are far from those of connections.
-pub(crate) fn new_reader_id() -> u64 {
-    static NEXT: AtomicU64 = AtomicU64::new(1 << 63);
-    NEXT.fetch_add(1, Ordering::Relaxed)
+/// The archive holds blocks and reads ahead for each reader, so each pass through a log needs its own id.
+pub(crate) fn new_reader_id() -> ReadClient {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    ReadClient::Link(NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Batches, and the offset after them. There are none where the log has lost its messages.
@@ -29,19 +25,21 @@ pub(crate) struct Read {
     pub(crate) next: Offset,
 }
 
-pub(crate) async fn read(led: &LedPartition, start: Offset, bytes_max: usize, reader: u64) -> Result<Read, CopyStatus> {
+pub(crate) async fn read(
+    led: &LedPartition,
+    start: Offset,
+    bytes_max: usize,
+    reader: ReadClient,
+) -> Result<Read, CopyStatus> {
     let unreadable = |failure: &dyn std::fmt::Display| waiting(format_args!("the partition cannot be read: {failure}"));
     let log_start = led.status().log_start;
     if start < log_start {
         return Ok(Read { batches: Vec::new(), next: log_start });
     }
     loop {
-        match led.read_for_copy(start, bytes_max, reader).await {
-            Ok(read) if read.is_on_its_way => {
-                let _ = tokio::time::timeout(ARCHIVE_TIMEOUT, led.wait_for_block(start, reader)).await;
-                led.archive_outage().map_or(Ok(()), |outage| Err(unreadable(&outage)))?;
-            }
-            Ok(mut read) => {
+        match led.read_for_copy(start, bytes_max, reader, ()).await {
+            Ok(ReadOutcome::Waited) => {}
+            Ok(ReadOutcome::Ready(mut read, ())) => {
                 let next = read.batches.last().ok_or_else(|| unreadable(&"its end has moved"))?.header().end_offset();
                 read.batches.retain(|batch| batch.role() != BatchRole::Lost);
                 return Ok(Read { batches: std::mem::take(&mut read.batches), next });

@@ -1,15 +1,16 @@
-//! What the feeds and stewards on this server have last seen.
+//! What the fetchers and link controllers on this server have last seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_proto::v1::{CopyPiece, LinkedStreamStatus, MirroredPartition};
+use liftbridge_proto::v1::{CopyPiece, LinkFact, LinkedStreamStatus, MirroredPartition};
 use liftbridge_types::{Offset, StreamId, Timestamp};
 use parking_lot::Mutex;
 
 use crate::copy_call::CallHealth;
+use crate::facts::Cause;
 use crate::state::{CopyStatus, Severity, State, waiting};
 
 const RATE_WINDOW: Duration = Duration::from_secs(2);
@@ -24,7 +25,7 @@ pub(crate) struct LocalStatus {
     pub(crate) entries: BTreeMap<String, Vec<StatusEntry>>,
 }
 
-/// What one feed, one steward or the metadata says about a stream.
+/// What one fetcher, one link controller or the metadata says about a stream.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StatusEntry {
     pub(crate) status: LinkedStreamStatus,
@@ -53,23 +54,24 @@ pub(crate) struct FetcherKey {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The feed has stored no piece yet, and has not failed.
-    New,
     Copying,
     Stopped(CopyStatus),
 }
 
 impl Phase {
+    fn starting() -> Self {
+        Self::Stopped(waiting("the copy is about to begin"))
+    }
+
     fn status(&self) -> CopyStatus {
         match self {
-            Self::New => waiting("the copy is about to begin"),
             Self::Copying => State::Copying.because(""),
             Self::Stopped(status) => status.clone(),
         }
     }
 }
 
-/// How one feed is doing.
+/// How one fetcher is doing.
 #[derive(Debug)]
 pub(crate) struct FetcherStats {
     phase: Phase,
@@ -95,25 +97,27 @@ pub(crate) struct FetcherStats {
 #[derive(Debug, Default)]
 struct WindowedValue {
     number: u128,
-    values: [u64; 2],
+    previous: u64,
+    current: u64,
 }
 
 impl WindowedValue {
-    fn at(&mut self, now: Timestamp, span: Duration) -> &mut [u64; 2] {
+    /// Moves on to the span that has `now`.
+    fn at(&mut self, now: Timestamp, span: Duration) -> &mut Self {
         let number = now.since(Timestamp::EPOCH).as_millis() / span.as_millis();
-        match number.abs_diff(std::mem::replace(&mut self.number, number)) {
+        match number.abs_diff(self.number) {
             0 => {}
-            1 => self.values = [self.values[1], 0],
-            _ => self.values = [0, 0],
+            1 => *self = Self { number, previous: self.current, current: 0 },
+            _ => *self = Self { number, previous: 0, current: 0 },
         }
-        &mut self.values
+        self
     }
 }
 
 impl FetcherStats {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
-            phase: Phase::New,
+            phase: Phase::starting(),
             since: now,
             call: None,
             source_end: Offset::ZERO,
@@ -130,10 +134,10 @@ impl FetcherStats {
         }
     }
 
-    /// Its source may be another one, which it has not compared its log with yet.
+    /// A new fetcher may have another source. It must not count as in sync before it has compared its log with that.
     pub(crate) fn on_new_fetcher(&mut self) {
         if self.phase == Phase::Copying {
-            self.phase = Phase::New;
+            self.phase = Phase::starting();
         }
     }
 
@@ -145,7 +149,8 @@ impl FetcherStats {
 
     /// The source has agreed to go on. Its first piece says how much is missing, also if the copy stops there.
     pub(crate) fn on_opened(&mut self, first: &CopyPiece, call: &Arc<CallHealth>) {
-        (self.next, self.source_end) = (Offset::new(first.start), Offset::new(first.end));
+        self.next = Offset::new(first.start);
+        self.source_end = Offset::new(first.end);
         self.call = Some(Arc::clone(call));
     }
 
@@ -168,13 +173,16 @@ impl FetcherStats {
         self.next = next;
         self.behind_since = time.or(self.behind_since).or(Some(now));
         self.measure_lag(now);
-        self.behind_since = self.behind_since.filter(|_| self.next < self.source_end);
+        if self.next >= self.source_end {
+            self.behind_since = None;
+        }
         self.copied_bytes += bytes;
-        self.rate.at(now, RATE_WINDOW)[1] += bytes;
+        self.rate.at(now, RATE_WINDOW).current += bytes;
     }
 
     pub(crate) fn on_stopped(&mut self, status: CopyStatus, now: Timestamp) {
-        let (state, before) = (status.state, std::mem::replace(&mut self.phase, Phase::Stopped(status)));
+        let state = status.state;
+        let before = std::mem::replace(&mut self.phase, Phase::Stopped(status));
         if before.status().state != state {
             self.since = now;
         }
@@ -197,20 +205,30 @@ impl FetcherStats {
     /// Takes what an earlier leader has noted as missing, unless the source has told this one.
     pub(crate) fn restore_lag(&mut self, missing: Range<Offset>) {
         if self.source_end == Offset::ZERO && !missing.is_empty() {
-            (self.next, self.source_end) = (missing.start, missing.end);
+            self.next = missing.start;
+            self.source_end = missing.end;
         }
     }
 
     fn measure_lag(&mut self, now: Timestamp) -> u64 {
         let lag = self.behind_since.map(|since| now.since(since)).unwrap_or_default().max(self.silence());
         let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
-        let worst = &mut self.worst_lag_ms.at(now, DAY)[1];
+        let worst = &mut self.worst_lag_ms.at(now, DAY).current;
         *worst = lag.max(*worst);
         lag
     }
 
-    pub(crate) fn status_entry(&mut self, now: Timestamp) -> StatusEntry {
-        StatusEntry { status: self.status(now), severity: self.phase.status().severity }
+    pub(crate) fn status_entry(&mut self, source_partition: u32, now: Timestamp) -> StatusEntry {
+        let mut status = self.status(now);
+        let CopyStatus { state, detail, severity, fact, .. } = self.phase.status();
+        if state.needs_operator() {
+            let fact = match fact {
+                Some(fact) => *fact,
+                None => Cause::Other { detail: &detail }.into_fact(),
+            };
+            status.facts.push(LinkFact { partition: Some(source_partition), state: state.name().to_owned(), ..fact });
+        }
+        StatusEntry { status, severity }
     }
 
     fn status(&mut self, now: Timestamp) -> LinkedStreamStatus {
@@ -223,8 +241,8 @@ impl FetcherStats {
             since: self.since.as_nanos(),
             lag_messages: self.source_end.since(self.next),
             lag_ms: self.measure_lag(now),
-            worst_lag_ms: self.worst_lag_ms.values.into_iter().max().unwrap_or_default(),
-            bytes_per_second: self.rate.at(now, RATE_WINDOW)[0] / RATE_WINDOW.as_secs(),
+            worst_lag_ms: self.worst_lag_ms.previous.max(self.worst_lag_ms.current),
+            bytes_per_second: self.rate.at(now, RATE_WINDOW).previous / RATE_WINDOW.as_secs(),
             copied_bytes: self.copied_bytes,
             missed_offsets: self.missed_offsets,
             conflicts: self.conflicts,
@@ -244,8 +262,8 @@ mod tests {
 
     #[test]
     fn the_lag_is_the_age_of_what_is_missing_or_the_time_without_contact() {
-        let (mut stats, piece) =
-            (FetcherStats::new(at(100)), |next, end| CopyPiece { next, end, ..CopyPiece::default() });
+        let mut stats = FetcherStats::new(at(100));
+        let piece = |next, end| CopyPiece { next, end, ..CopyPiece::default() };
         let lag = |stats: &mut FetcherStats, now| (stats.status(at(now)).lag_messages, stats.status(at(now)).lag_ms);
         stats.on_piece(&piece(10, 30), 1, Some(at(40)), at(100));
         assert_eq!(lag(&mut stats, 101), (20, 61_000));
@@ -261,7 +279,8 @@ mod tests {
 
     #[test]
     fn the_end_of_the_source_is_noted_once_for_each_stop_and_another_leader_recalls_it() {
-        let (mut stats, first) = (FetcherStats::new(at(100)), CopyPiece { start: 10, end: 30, ..CopyPiece::default() });
+        let mut stats = FetcherStats::new(at(100));
+        let first = CopyPiece { start: 10, end: 30, ..CopyPiece::default() };
         stats.on_stopped(waiting("no leader"), at(100));
         stats.on_opened(&first, &Arc::new(CallHealth::new()));
         stats.on_stopped(waiting("cut"), at(101));

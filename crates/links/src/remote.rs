@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use liftbridge_broker::LinkRefusal;
 use liftbridge_client::{Client, ClientBuilder, Credentials, Password, TlsOptions};
 use liftbridge_proto::v1::{CopyWant, DescribeSourceRequest, LinkAddress, SourceDescription};
 use liftbridge_types::{WrittenAddress, is_loopback};
@@ -43,8 +44,8 @@ impl Links {
     /// The same one for as long as the link's address stays.
     pub(crate) fn remote(&self, link: &Link) -> Arc<RemoteCluster> {
         let mut remotes = self.remotes.lock();
-        let is_current = |it: &&Arc<RemoteCluster>| {
-            Some(&it.address) == link.stored.address.as_ref() && it.cluster_id == link.stored.cluster_id
+        let is_current = |known: &&Arc<RemoteCluster>| {
+            Some(&known.address) == link.stored.address.as_ref() && known.cluster_id == link.stored.cluster_id
         };
         let remote =
             remotes.get(&link.name).filter(is_current).cloned().unwrap_or_else(|| Arc::new(self.new_remote(link)));
@@ -53,17 +54,16 @@ impl Links {
     }
 
     pub(crate) fn new_remote(&self, link: &Link) -> RemoteCluster {
-        let (own_calls, calls, server_index, client) = Default::default();
         RemoteCluster {
             cluster_id: link.stored.cluster_id.clone(),
             address: link.stored.address.clone().unwrap_or_default(),
             folder: self.config.directory.as_ref().map(|directory| directory.join(&link.name)),
             bytes_max: self.config.bytes_max,
             all_calls: Arc::clone(&self.call_count),
-            own_calls,
-            calls,
-            server_index,
-            client,
+            own_calls: AtomicUsize::new(0),
+            calls: Mutex::default(),
+            server_index: AtomicUsize::new(0),
+            client: Mutex::default(),
             dialer: self.dialer.clone(),
         }
     }
@@ -95,21 +95,30 @@ impl RemoteCluster {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             read => {
                 // Some editors begin a file with a byte order mark.
-                read.map(|text| Some(text.trim_start_matches('\u{feff}').to_owned()))
-                    .map_err(|error| State::Refused.because(format_args!("`{}`: {error}", path.display())))
+                read.map(|text| Some(text.trim_start_matches('\u{feff}').to_owned())).map_err(|error| {
+                    CopyStatus::refused(LinkRefusal::BadLinkFiles, format_args!("`{}`: {error}", path.display()))
+                })
             }
         }
     }
 
     pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, CopyStatus> {
-        let (mut builder, authority) = (Client::builder([address]), self.file("ca.pem")?);
+        let mut builder = Client::builder([address]);
+        let authority = self.file("ca.pem")?;
         let identity = self.file("cert.pem")?.zip(self.file("key.pem")?);
         if self.address.is_plaintext {
             builder = builder.allow_plaintext_credentials();
         } else if authority.is_some() || identity.is_some() || !is_on_this_machine(address) {
-            let tls = authority.into_iter().fold(TlsOptions::default(), TlsOptions::ca_pem);
-            builder = builder.tls(identity.into_iter().fold(tls, |tls, (cert, key)| tls.identity_pem(cert, key)));
+            let mut tls = TlsOptions::default();
+            if let Some(authority) = authority {
+                tls = tls.ca_pem(authority);
+            }
+            if let Some((cert, key)) = identity {
+                tls = tls.identity_pem(cert, key);
+            }
+            builder = builder.tls(tls);
         }
+
         let of_login = |text: String| {
             let (user, password) = text.trim_end_matches(['\r', '\n']).split_once(':')?;
             Credentials::password(user, &Password::new(password).ok()?).ok()
@@ -119,7 +128,12 @@ impl RemoteCluster {
             (None, Some(token)) => Credentials::token(token.trim()).ok(),
             (None, None) => return Ok(builder),
         };
-        let unusable = || State::Refused.because("the link's file `login` must have USER:PASSWORD, or `token` a token");
+        let unusable = || {
+            CopyStatus::refused(
+                LinkRefusal::BadLinkFiles,
+                "the link's file `login` must have USER:PASSWORD, or `token` a token",
+            )
+        };
         Ok(builder.credentials(credentials.ok_or_else(unusable)?))
     }
 
@@ -128,7 +142,7 @@ impl RemoteCluster {
             return Ok(dialer.dial(address));
         }
         let client = self.builder(address)?.for_link(u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX));
-        Ok(Arc::new(GrpcSourceServer(client.map_err(|error| State::Refused.because(error))?)))
+        Ok(Arc::new(GrpcSourceServer(client.map_err(|error| CopyStatus::refused(LinkRefusal::BadLinkFiles, error))?)))
     }
 
     /// Asks one server. After a failure, the next question goes to another one.
@@ -142,10 +156,17 @@ impl RemoteCluster {
             let answer = tokio::time::timeout(REQUEST_TIMEOUT, call(&*client)).await;
             Ok::<_, CopyStatus>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
         };
-        let outcome = asking.await;
-        self.server_index.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
-        *self.client.lock() = outcome.as_ref().ok().map(|(client, _)| Arc::clone(client));
-        outcome.map(|(_, answer)| answer)
+        match asking.await {
+            Ok((client, answer)) => {
+                *self.client.lock() = Some(client);
+                Ok(answer)
+            }
+            Err(status) => {
+                self.server_index.fetch_add(1, Ordering::Relaxed);
+                *self.client.lock() = None;
+                Err(status)
+            }
+        }
     }
 
     /// Asks one server after the other, until one answers.
@@ -167,30 +188,34 @@ impl RemoteCluster {
     pub(crate) fn want(self: &Arc<Self>, address: &str, want: CopyWant) -> Slot {
         let mut calls = self.calls.lock();
         calls.retain(|_, call| !call.is_over());
-        // On one machine, packing costs more than it saves.
-        let compresses = !is_on_this_machine(address) || !self.address.routes.is_empty();
-        calls.entry(address.to_owned()).or_insert_with(|| CopyCall::begin(self, address, compresses)).want(want)
+        calls.entry(address.to_owned()).or_insert_with(|| CopyCall::begin(self, address)).want(want)
     }
 
-    /// Counts a call that begins or ends.
-    pub(crate) fn count_call(&self, begins: bool) {
-        for count in [&*self.all_calls, &self.own_calls] {
-            if begins {
-                count.fetch_add(1, Ordering::Relaxed)
-            } else {
-                count.fetch_sub(1, Ordering::Relaxed)
-            };
-        }
+    /// Whether batches from this server travel compressed. On one machine, that costs more than it saves.
+    pub(crate) fn compresses_from(&self, address: &str) -> bool {
+        !is_on_this_machine(address) || !self.address.routes.is_empty()
+    }
+
+    pub(crate) fn on_call_begun(&self) {
+        self.all_calls.fetch_add(1, Ordering::Relaxed);
+        self.own_calls.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_call_ended(&self) {
+        self.all_calls.fetch_sub(1, Ordering::Relaxed);
+        self.own_calls.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub(crate) fn call_limits(&self) -> CallLimits {
-        let [all, own] = [&*self.all_calls, &self.own_calls].map(|it| it.load(Ordering::Relaxed).max(1) as u64);
+        let all = self.all_calls.load(Ordering::Relaxed).max(1) as u64;
+        let own = self.own_calls.load(Ordering::Relaxed).max(1) as u64;
         CallLimits { window_bytes: self.bytes_max / all, bytes_per_second: self.address.bytes_per_second.div_ceil(own) }
     }
 }
 
 pub(crate) fn wrong_cluster(id: &str) -> CopyStatus {
-    State::Refused.because(format_args!(
-        "another cluster ({id:.64}) has the link's address now: remove the link, and add it anew"
-    ))
+    CopyStatus::refused(
+        LinkRefusal::WrongCluster,
+        format_args!("another cluster ({id:.64}) has the link's address now: remove the link, and add it anew"),
+    )
 }

@@ -5,7 +5,7 @@ mod copying;
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{LinkError, PositionKind, Positions, QueueDefinition};
+use liftbridge_broker::{LinkError, LinkRefusal, PositionKind, Positions, QueueDefinition};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
 use liftbridge_proto::v1::{
@@ -17,6 +17,7 @@ use liftbridge_types::{StreamName, group_of_cursor, matches_name};
 use prost::Message;
 
 use crate::Links;
+use crate::rules::roles::LinkToCaller;
 use crate::rules::{roles, settings};
 use crate::stored::{Stream, span};
 
@@ -45,14 +46,16 @@ impl Links {
         let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
             request.patterns.into_iter().partition(|it| it.contains('*'));
         if patterns.len() > PATTERNS_MAX || patterns.iter().any(|pattern| pattern.len() > PATTERN_BYTES_MAX) {
-            return Err(LinkError::Refused(format!(
+            return Err(LinkRefusal::TooMany.because(format_args!(
                 "a link has at most {PATTERNS_MAX} patterns with a `*`, of at most {PATTERN_BYTES_MAX} bytes each"
             )));
         }
+
         let mut all = Vec::new();
         if version != request.known_version {
             all = self.local().state(|state| state.streams().iter().map(|stream| stream.name.clone()).collect());
         }
+
         let client = caller.clone();
         let is_wanted = move |name: &StreamName| {
             let name = name.as_str();
@@ -60,7 +63,7 @@ impl Links {
             client.may(Need::on(Action::Subscribe, name)) && (names.contains(name) || fits_pattern())
         };
         let wanted = self.broker.compute().matching(caller.owner(), all, is_wanted).await;
-        let wanted = wanted.map_err(|full| LinkError::Refused(full.to_string()))?;
+        let wanted = wanted.map_err(|full| LinkRefusal::Overloaded.because(full))?;
         let streams =
             wanted.iter().filter(|name| self.is_linkable(name.as_str())).filter_map(|name| self.stream(name.as_str()));
         Ok(SourceDescription {
@@ -111,16 +114,19 @@ impl Links {
         // These names go to all servers, so made-up ones are left out.
         let is_readable = |name: &String| caller.may(Need::on(Action::Subscribe, name)) && self.stream(name).is_some();
         let streams = request.streams.into_iter().filter(is_readable).collect();
-        let may_see = |it: &Positions| match it.kind {
-            PositionKind::Cursor if group_of_cursor(&it.name).is_none() => {
-                caller.may(Need::on(Action::FetchCursor, &it.stream))
+        let may_see = |group: &Positions| match group.kind {
+            PositionKind::Cursor if group_of_cursor(&group.name).is_none() => {
+                caller.may(Need::on(Action::FetchCursor, &group.stream))
             }
-            _ => caller.may(Need::on(Action::DescribeConsumerGroups, group_name(it))),
+            _ => caller.may(Need::on(Action::DescribeConsumerGroups, group_name(group))),
         };
         let mut all = self.all_positions(&streams).await?;
         all.retain(may_see);
+
         let digest = crc32fast::hash(format!("{all:?}").as_bytes());
-        all.truncate(if request.known_digest == Some(digest) { 0 } else { usize::MAX });
+        if request.known_digest == Some(digest) {
+            all.clear();
+        }
         Ok(PositionsResponse { digest, groups: all.into_iter().map(positions_to_wire).collect() })
     }
 
@@ -138,6 +144,7 @@ impl Links {
                 answer.ok_or_else(|| LinkError::unavailable("a server that keeps positions does not answer"))?;
             all.extend(answer.groups.into_iter().filter_map(positions_from_wire));
         }
+
         all.sort_by(|one, other| (one.kind, &one.name, &one.stream).cmp(&(other.kind, &other.name, &other.stream)));
         // The cursors of one group are spread over the servers.
         all.dedup_by(|later, first| {
@@ -157,18 +164,23 @@ impl Links {
     /// When the request does not hold.
     pub async fn demote(&self, request: DemoteRequest) -> Result<u64, LinkError> {
         self.check_ready()?;
+
+        // A stream that is gone takes no writes, which is all that a takeover wants. Only a switch needs its messages.
         let is_gone = self.stream(&request.stream).is_none_or(|it| it.stored.identity != request.identity);
         if is_gone && !request.needs_link {
             return Ok(request.generation);
         }
-        let is_linked = self.link_to(&request.cluster_id).is_some();
+
+        let link =
+            if self.link_to(&request.cluster_id).is_some() { LinkToCaller::Present } else { LinkToCaller::Missing };
         let changed = self.change_stream(&request.stream, |stream| {
+            // A restore, an import or a mount fills such a stream. Reopening it would let publishers in.
             if !self.is_linkable(stream.name())
                 || stream.stored.mirrored.is_none() && stream.agreed.overrides.topic_configs.is_mirror()
             {
-                return Err(LinkError::Refused("the stream takes no publishers there".to_owned()));
+                return Err(LinkRefusal::NotWritable.because("the stream takes no publishers there"));
             }
-            roles::demote(&mut stream.stored, &request, is_linked).map_err(LinkError::Refused)
+            roles::demote(&mut stream.stored, &request, link)
         });
         Ok(changed.await?.stored.generation)
     }
@@ -186,8 +198,10 @@ pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
 pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
     let Positions { kind, name, stream, offsets, texts, is_own, has_members, queue } = positions;
     let QueueDefinition { settings, is_share_group, has_kafka_defaults } = queue;
-    let (kind, (partitions, offsets)) = (kind_name(kind).to_owned(), offsets.into_iter().unzip());
-    let (texts, settings) = (texts.into_iter().collect(), settings.into_iter().collect());
+    let kind = kind_name(kind).to_owned();
+    let (partitions, offsets) = offsets.into_iter().unzip();
+    let texts = texts.into_iter().collect();
+    let settings = settings.into_iter().collect();
     GroupPositions {
         kind,
         name,
@@ -208,6 +222,7 @@ pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
     let GroupPositions { name, stream, is_own, has_members, is_share_group, has_kafka_defaults, .. } = wire;
     let queue = QueueDefinition { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults };
     let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
-    let (offsets, texts) = (wire.partitions.into_iter().zip(wire.offsets).collect(), wire.texts.into_iter().collect());
+    let offsets = wire.partitions.into_iter().zip(wire.offsets).collect();
+    let texts = wire.texts.into_iter().collect();
     Some(Positions { kind, name, stream, offsets, texts, is_own, has_members, queue })
 }

@@ -3,9 +3,12 @@
 use std::fmt::Display;
 use std::time::UNIX_EPOCH;
 
-use liftbridge_broker::LinkError;
+use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_proto::v1::LinkFact;
 use liftbridge_types::Timestamp;
 use tonic::{Code, Status};
+
+use crate::facts::Cause;
 
 /// A source sends only a state and its detail. The copying cluster knows a pause by this text, so it never changes.
 pub(crate) const PAUSED_IN_SOURCE: &str = "the partition is paused in the source: resume it there";
@@ -64,7 +67,20 @@ impl State {
             Self::SourceGone | Self::Recreated => Severity::Warning,
             _ => Severity::Fault,
         };
-        CopyStatus { state: self, detail: detail.to_string(), severity }
+        CopyStatus {
+            state: self,
+            detail: detail.to_string(),
+            severity,
+            refusal: LinkRefusal::SourceRefused,
+            fact: None,
+        }
+    }
+
+    /// The same for a cause whose figures programs get as fields.
+    pub(crate) fn because_of(self, cause: Cause<'_>) -> CopyStatus {
+        let fact = cause.into_fact();
+        let status = self.because(&fact.text);
+        CopyStatus { fact: Some(Box::new(fact)), ..status }
     }
 }
 
@@ -74,9 +90,17 @@ pub(crate) struct CopyStatus {
     pub(crate) state: State,
     pub(crate) detail: String,
     pub(crate) severity: Severity,
+    /// The reason that an operator's command gives if it fails with this status.
+    pub(crate) refusal: LinkRefusal,
+    /// The figures in `detail`, if it has some.
+    pub(crate) fact: Option<Box<LinkFact>>,
 }
 
 impl CopyStatus {
+    pub(crate) fn refused(refusal: LinkRefusal, detail: impl Display) -> Self {
+        Self { refusal, ..State::Refused.because(detail) }
+    }
+
     /// Marks what a user with rights on only that stream can bring about.
     pub(crate) fn caused_by_user(self) -> Self {
         Self { severity: Severity::Warning, ..self }
@@ -108,9 +132,13 @@ impl From<Status> for CopyStatus {
         let cause = std::iter::successors(std::error::Error::source(&status), |it| it.source()).last();
         match (status.code(), cause) {
             (_, Some(cause)) => waiting(format_args!("the source does not answer: {cause}")),
-            (Code::Unimplemented, _) => State::Refused.because("the source's release has no links: upgrade it"),
+            (Code::Unimplemented, _) => {
+                Self::refused(LinkRefusal::FeatureLevel, "the source's release has no links: upgrade it")
+            }
             (Code::PermissionDenied | Code::Unauthenticated | Code::FailedPrecondition | Code::InvalidArgument, _) => {
-                State::Refused.because(format_args!("the source refuses: {}", status.message()))
+                let reason = status.metadata().get(liftbridge_proto::REASON).and_then(|it| it.to_str().ok());
+                let refusal = reason.and_then(LinkRefusal::from_reason).unwrap_or(LinkRefusal::SourceRefused);
+                Self::refused(refusal, format_args!("the source refuses: {}", status.message()))
             }
             _ => waiting(format_args!("the source says: {}", status.message())),
         }
@@ -119,12 +147,15 @@ impl From<Status> for CopyStatus {
 
 impl From<LinkError> for CopyStatus {
     fn from(error: LinkError) -> Self {
-        if matches!(error, LinkError::Refused(_)) { State::Refused.because(error) } else { waiting(error) }
+        match error {
+            LinkError::Refused(refusal, text) => Self::refused(refusal, text),
+            LinkError::Stale | LinkError::Unavailable(_) => waiting(error),
+        }
     }
 }
 
 impl From<CopyStatus> for LinkError {
-    fn from(CopyStatus { state, detail, .. }: CopyStatus) -> Self {
-        if state == State::Waiting { Self::Unavailable(detail) } else { Self::Refused(detail) }
+    fn from(CopyStatus { state, detail, refusal, .. }: CopyStatus) -> Self {
+        if state == State::Waiting { Self::Unavailable(detail) } else { Self::Refused(refusal, detail) }
     }
 }

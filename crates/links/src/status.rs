@@ -1,4 +1,5 @@
-//! How links are doing. Each server knows its own feeds, the controller knows the links, and the metadata has the rest.
+//! How links are doing. Each server knows its own fetchers, the controller knows the links, and the metadata has the
+//! rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,15 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::LinkService;
+use liftbridge_broker::{DegradedLink, LinkService};
 use liftbridge_client::status_from_wire;
 use liftbridge_proto::v1::stored_stream::Handover;
-use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, LinkedStreamStatus, StoredSource};
+use liftbridge_proto::v1::{LinkAnswer, LinkFact, LinkQuestion, LinkedStreamStatus, StoredSource};
 use liftbridge_types::LinkedStream;
 use liftbridge_types::internal_streams::SCHEMAS;
 use prost::Message;
 
 use crate::Links;
+use crate::facts::{Cause, Note};
 use crate::local_status::{FetcherKey, StatusEntry};
 use crate::source::positions_to_wire;
 use crate::state::{CopyStatus, Severity, State, waiting};
@@ -25,32 +27,54 @@ const DEGRADING_LAG_MIN: Duration = Duration::from_secs(30);
 
 /// The most notes of one stream.
 const NOTES_MAX: usize = 64;
+/// The most facts of one stream: its notes, and partitions that need an operator.
+const FACTS_MAX: usize = 2 * NOTES_MAX;
 
 /// Rows by link and stream. Each row has the worst state of its parts, and the sums of their counts.
 #[derive(Default)]
 struct StatusTable {
-    rows: BTreeMap<(String, String), LinkedStreamStatus>,
-    /// The streams with a finding that degrades the cluster. Their rows may show a warning with a worse state.
-    faulty: BTreeSet<String>,
+    rows: BTreeMap<RowKey, LinkedStreamStatus>,
+    /// For each row, the worst state that degrades the cluster. The row itself may show a warning with a worse state.
+    faults: BTreeMap<RowKey, State>,
+}
+
+/// The stream is empty in the row of a link itself.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RowKey {
+    link: String,
+    stream: String,
+}
+
+impl RowKey {
+    fn of(row: &LinkedStreamStatus) -> Self {
+        Self { link: row.link.clone(), stream: row.stream.clone() }
+    }
 }
 
 impl StatusTable {
     fn add_entry(&mut self, StatusEntry { status, severity }: StatusEntry) {
         if severity == Severity::Fault && needs_operator(&status) {
-            self.faulty.insert(status.stream.clone());
+            let state = State::from_name(&status.state);
+            let worst = self.faults.entry(RowKey::of(&status)).or_insert(state);
+            *worst = state.max(*worst);
         }
         self.add(status);
     }
 
     fn add(&mut self, mut part: LinkedStreamStatus) {
-        let row = self.rows.entry((part.link.clone(), part.stream.clone())).or_default();
+        let row = self.rows.entry(RowKey::of(&part)).or_default();
         row.is_degraded |= needs_operator(&part);
         let rank = |it: &LinkedStreamStatus| (!it.state.is_empty()).then(|| State::from_name(&it.state));
         if rank(&part) > rank(row) {
-            (row.state, row.detail, row.since) = (part.state, part.detail, part.since);
+            row.state = part.state;
+            row.detail = part.detail;
+            row.since = part.since;
         }
-        (row.link, row.stream, row.kind) = (part.link, part.stream, part.kind.max(std::mem::take(&mut row.kind)));
-        (row.lag_ms, row.worst_lag_ms) = (row.lag_ms.max(part.lag_ms), row.worst_lag_ms.max(part.worst_lag_ms));
+        row.link = part.link;
+        row.stream = part.stream;
+        row.kind = part.kind.max(std::mem::take(&mut row.kind));
+        row.lag_ms = row.lag_ms.max(part.lag_ms);
+        row.worst_lag_ms = row.worst_lag_ms.max(part.worst_lag_ms);
         row.lag_messages += part.lag_messages;
         row.bytes_per_second += part.bytes_per_second;
         row.copied_bytes += part.copied_bytes;
@@ -59,11 +83,13 @@ impl StatusTable {
         row.restarts += part.restarts;
         row.notes.append(&mut part.notes);
         row.notes.truncate(NOTES_MAX);
+        row.facts.extend(part.facts.into_iter().map(|fact| LinkFact { stream: row.stream.clone(), ..fact }));
+        row.facts.truncate(FACTS_MAX);
     }
 
     /// A row of the metadata stands only where no server knows better.
     fn add_unless_known(&mut self, StatusEntry { status: part, .. }: StatusEntry) {
-        if self.rows.get(&(part.link.clone(), part.stream.clone())).is_none_or(|row| row.state.is_empty()) {
+        if self.rows.get(&RowKey::of(&part)).is_none_or(|row| row.state.is_empty()) {
             self.add(part);
         }
     }
@@ -89,14 +115,19 @@ fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> Linked
     }
 }
 
-fn entry_of(CopyStatus { state, detail, severity }: CopyStatus, row: LinkedStreamStatus) -> StatusEntry {
+fn entry_of(CopyStatus { state, detail, severity, fact, .. }: CopyStatus, mut row: LinkedStreamStatus) -> StatusEntry {
+    if let Some(fact) = fact {
+        row.facts.push(LinkFact { state: state.name().to_owned(), ..*fact });
+    }
     StatusEntry { status: LinkedStreamStatus { state: state.name().to_owned(), detail, ..row }, severity }
 }
 
 impl Links {
     fn local_table(&self) -> StatusTable {
-        let (links, streams, now, mut table) =
-            (self.links(), self.linked_streams(), self.local().now(), StatusTable::default());
+        let links = self.links();
+        let streams = self.linked_streams();
+        let now = self.local().now();
+        let mut table = StatusTable::default();
         for stream in &streams {
             let retention =
                 self.local().effective_settings(&stream.agreed.overrides).retention_max_age.unwrap_or(Duration::MAX);
@@ -106,15 +137,16 @@ impl Links {
                     identity: source.identity,
                     source_partition,
                 };
-                let gauges = Vec::from_iter(
+                let of_fetchers = Vec::from_iter(
                     self.local_status
                         .lock()
                         .fetchers
                         .range(key(0)..=key(u32::MAX))
-                        .map(|(_, it)| it.lock().status_entry(now)),
+                        .map(|(key, stats)| stats.lock().status_entry(key.source_partition, now)),
                 );
                 let LinkedStreamStatus { link, stream, kind, .. } = row(&links, stream, Some(source));
-                for StatusEntry { status: part, severity } in gauges {
+                for StatusEntry { status: part, severity } in of_fetchers {
+                    // With such a lag, the source's retention may soon remove messages that are not copied yet.
                     let is_degraded = Duration::from_millis(part.lag_ms) > (retention / 2).max(DEGRADING_LAG_MIN);
                     let status = LinkedStreamStatus {
                         link: link.clone(),
@@ -139,36 +171,37 @@ impl Links {
     fn add_stored(&self, table: &mut StatusTable, links: &[Link], stream: &Stream) {
         let stored = &stream.stored;
         let mut own = row(links, stream, stored.mirrored.iter().chain(&stored.merged).chain(&stored.rival).next());
-        own.notes.extend(
-            (!stored.failed_switch.is_empty())
-                .then(|| format!("the last switch was given up: {}", stored.failed_switch)),
-        );
-        own.notes
-            .extend(stored.rival.as_ref().map(|_| "the former source does not know of the takeover yet".to_owned()));
-        for (partition, _) in stream.agreed.numbered_partitions() {
-            let notes = self.partition_state(stream, partition).stored;
-            if stored.mirrored.is_none() && !notes.taken_over.is_empty() && notes.ready_in == stored.generation {
-                own.notes.push(format!("{}/{partition}  {}", stream.name(), notes.taken_over));
+        if !stored.failed_switch.is_empty() {
+            Note::SwitchGivenUp { reason: &stored.failed_switch }.add_to(&mut own);
+        }
+        if let Some(competing) = &stored.rival {
+            Note::TakeoverUnconfirmed { cluster_id: &competing.cluster_id }.add_to(&mut own);
+        }
+
+        for (id, _) in stream.agreed.numbered_partitions() {
+            let state = self.partition_state(stream, id).stored;
+            let partition = id.get();
+            if stored.mirrored.is_none() && !state.taken_over.is_empty() && state.ready_in == stored.generation {
+                Note::TakenOver { partition, text: &state.taken_over, figures: state.takeover }.add_to(&mut own);
             }
-            let strays: u64 = notes.strays.iter().map(|it| it.end - it.start).sum();
-            own.notes
-                .extend((strays > 0).then(|| format!("partition {partition} has {strays} strays: see `links strays`")));
-            for feed in notes.feeds.iter().filter(|feed| feed.objection == State::Missed.name()) {
-                let source = stored.mirrored.iter().chain(&stored.merged).find(|it| it.identity == feed.identity);
-                if let Some((source, last)) = source.zip(feed.missed.last()) {
-                    let lost = format_args!(
-                        "the source has lost offsets {} to {} of partition {}",
-                        last.start,
-                        last.end - 1,
-                        feed.partition
-                    );
-                    table.add_entry(entry_of(State::Missed.because(lost), row(links, stream, Some(source))));
+            let count: u64 = state.strays.iter().map(|it| it.end - it.start).sum();
+            if count > 0 {
+                Note::HasStrays { partition, count }.add_to(&mut own);
+            }
+            for progress in state.feeds.iter().filter(|progress| progress.objection == State::Missed.name()) {
+                let source = stored.mirrored.iter().chain(&stored.merged).find(|it| it.identity == progress.identity);
+                if let Some((source, last)) = source.zip(progress.missed.last()) {
+                    let lost = Cause::Missed { partition: progress.partition, offsets: last.start..last.end };
+                    table.add_entry(entry_of(State::Missed.because_of(lost), row(links, stream, Some(source))));
                 }
             }
         }
-        let left_alone = stored.own_groups.iter().filter(|_| stored.mirrored.is_some());
-        own.notes
-            .extend(left_alone.map(|group| format!("`{group}` has committed here, so its position is not copied")));
+        if stored.mirrored.is_some() {
+            for group in &stored.own_groups {
+                Note::GroupHasCommitted { group }.add_to(&mut own);
+            }
+        }
+
         table.add_entry(match &stored.handover {
             Some(Handover::TakesOver(_)) => {
                 entry_of(State::TakingOver.because("its partitions commit their gaps"), own)
@@ -189,14 +222,18 @@ impl Links {
 
     /// The rows of the whole cluster.
     pub(crate) async fn rows(&self) -> Vec<LinkedStreamStatus> {
-        let (links, streams, mut table) = (self.links(), self.linked_streams(), StatusTable::default());
+        let links = self.links();
+        let streams = self.linked_streams();
+        let mut table = StatusTable::default();
         if links.is_empty() && streams.is_empty() {
             return Vec::new();
         }
+
         let servers = self.local().state(|state| BTreeSet::from_iter(state.brokers().iter().map(|(id, _)| id.clone())));
         let answers = self.local().ask(&servers, LinkQuestion::default().encode_to_vec().into()).await;
         let answers = answers.into_iter().filter_map(|answer| LinkAnswer::decode(answer?).ok());
         answers.flat_map(|answer| answer.streams).for_each(|part| table.add(part));
+
         for link in &links {
             let own = LinkedStreamStatus { link: link.name.clone(), ..LinkedStreamStatus::default() };
             table.add_unless_known(entry_of(waiting("the controller has not reached the source yet"), own));
@@ -230,12 +267,22 @@ impl LinkService for Links {
         answering.boxed()
     }
 
-    fn faulty_streams(&self) -> BTreeSet<String> {
+    fn degraded_links(&self) -> Vec<DegradedLink> {
         // A user may have made up the cluster to which it has demoted its stream.
         let is_unconfirmed = |stream: Stream| {
             (stream.stored.was_source || stream.stored.rival.is_some()) && self.check_strays_known(&stream).is_err()
         };
-        self.local_table().faulty.into_iter().filter(|name| !self.stream(name).is_some_and(is_unconfirmed)).collect()
+        let StatusTable { rows, faults } = self.local_table();
+        let mut degraded = Vec::new();
+        for (key, row) in rows.into_iter().filter(|(_, row)| row.is_degraded) {
+            degraded.push(match faults.get(&key) {
+                Some(state) if !self.stream(&row.stream).is_some_and(is_unconfirmed) => {
+                    DegradedLink { link: row.link, state: state.name().to_owned(), is_fault: true }
+                }
+                _ => DegradedLink { link: row.link, state: row.state, is_fault: false },
+            });
+        }
+        degraded
     }
 
     fn has_to_skip_schema_ids(&self) -> bool {
@@ -277,8 +324,8 @@ fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
         }
         (State::NoWriter, _) => "Unless a switch is under way, run `links takeover` in one of them",
         (State::TwoWriters, _) => {
-            "Another cluster may still take publishers: run `links rejoin` in the one that should not. If none does, run \
-             `links accept` with the stream's name"
+            "Another cluster may still take publishers: run `links rejoin` in the one that should not. If none does, \
+             run `links accept` with the stream's name"
         }
         _ if row.is_degraded && row.lag_ms > 0 && row.detail.is_empty() => "The lag is above half of the retention",
         _ => "",

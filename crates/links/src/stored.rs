@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use liftbridge_broker::{AgreedStream, LinkError};
+use liftbridge_broker::{AgreedStream, LinkError, LinkRefusal};
 use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, LinkedPartition};
 use liftbridge_proto::v1::{Gap, PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
 use liftbridge_types::{Offset, PartitionId, SettingOverrides};
@@ -26,6 +26,7 @@ pub(crate) struct Link {
 /// A stream with what links know of it. Most streams have no entry, and are sources of generation 0.
 #[derive(Clone, Debug)]
 pub(crate) struct Stream {
+    /// The stream as the cluster's metadata has it.
     pub(crate) agreed: Arc<AgreedStream>,
     pub(crate) version: u64,
     pub(crate) stored: StoredStream,
@@ -70,7 +71,8 @@ impl Stream {
     }
 
     fn change(&self) -> ChangeLinked {
-        let (name, stream_id) = (self.agreed.name.clone(), self.agreed.id);
+        let name = self.agreed.name.clone();
+        let stream_id = self.agreed.id;
         ChangeLinked { name, stream_id, entry: None, partitions: Vec::new(), changes: SettingOverrides::default() }
     }
 }
@@ -93,9 +95,14 @@ impl PartitionState {
         }
     }
 
-    /// Keeps the strays of earlier rejoins. The others are part of this log's own line.
+    /// Keeps only the strays that lie in a gap. The others are ordinary messages of this log's own history.
     pub(crate) fn keep_strays_in_gaps(&mut self) {
         self.stored.strays.retain(|it| gaps::covers(&self.gaps, &(Offset::new(it.start)..Offset::new(it.end))));
+    }
+
+    /// Whether the log was compared with the stream's present source. Only then are its strays known.
+    pub(crate) fn has_compared(&self, stream: &Stream) -> bool {
+        self.stored.compared_after == stream.stored.source_changes
     }
 
     pub(crate) fn progress(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
@@ -125,14 +132,19 @@ impl Links {
 
     pub(crate) fn link(&self, name: &str) -> Result<Link, LinkError> {
         let found = self.local().state(|state| state.links().links.get(name).cloned());
-        let entry =
-            found.ok_or_else(|| LinkError::Refused(format!("there is no link `{name:.64}`: see `links add`")))?;
+        let entry = found.ok_or_else(|| {
+            LinkRefusal::NoLink.because(format_args!("there is no link `{name:.64}`: see `links add`"))
+        })?;
         Ok(Link { name: name.to_owned(), version: entry.version, stored: value_of(&entry) })
     }
 
     /// A stream names its source by the id of the cluster, and there is at most one link to each.
     pub(crate) fn link_to(&self, cluster_id: &str) -> Option<Link> {
         self.links().into_iter().find(|link| link.stored.cluster_id == cluster_id)
+    }
+
+    pub(crate) fn link_to_source(&self, source: &StoredSource) -> Result<Link, LinkError> {
+        self.link_to(&source.cluster_id).ok_or_else(|| LinkRefusal::NoLink.because("there is no link to its source"))
     }
 
     pub(crate) fn stream(&self, name: &str) -> Option<Stream> {
@@ -146,7 +158,7 @@ impl Links {
         })
     }
 
-    /// Those of all streams here.
+    /// The identities of all streams here.
     pub(crate) fn identities(&self) -> BTreeSet<i64> {
         self.local()
             .state(|state| state.streams().iter().map(|agreed| Stream::of(state, agreed).stored.identity).collect())
@@ -173,11 +185,16 @@ impl Links {
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
     pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
         self.set_mirror(&mut changes, &stream.stored);
-        // Without a link, a takeover only detaches the stream. A later link must not demote its former source.
         let mut stored = stream.stored.clone();
-        stored.rival.take_if(|rival| self.link_to(&rival.cluster_id).is_none());
+        self.forget_unlinked_competing_source(&mut stored);
         let entry = Some(entry_of(stream.version, &stored));
         self.local().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
+    }
+
+    /// Without a link, a takeover only detaches the stream. A link that is added later must not demote its former
+    /// source.
+    pub(crate) fn forget_unlinked_competing_source(&self, stored: &mut StoredStream) {
+        stored.rival.take_if(|competing| self.link_to(&competing.cluster_id).is_none());
     }
 
     /// Lets the settings of a stream say whether it is a mirror, and of what.
@@ -189,15 +206,17 @@ impl Links {
         self.local().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref());
     }
 
-    /// Changes the present version of a stream, unless `change` leaves it as it is.
+    /// Applies `change` to the present version of a stream, and stores the result if it differs. If another change
+    /// comes first, `change` runs again. So its checks hold for the version that is replaced.
     pub(crate) async fn change_stream(
         &self,
         name: &str,
         change: impl Fn(&mut Stream) -> Result<(), LinkError>,
     ) -> Result<Stream, LinkError> {
         for _ in 0..ATTEMPTS_MAX {
-            let before =
-                self.stream(name).ok_or_else(|| LinkError::Refused(format!("there is no stream `{name:.255}`")))?;
+            let before = self
+                .stream(name)
+                .ok_or_else(|| LinkRefusal::NoStream.because(format_args!("there is no stream `{name:.255}`")))?;
             let mut stream = before.clone();
             change(&mut stream)?;
             if stream.stored == before.stored {
@@ -211,7 +230,17 @@ impl Links {
         Err(LinkError::Stale)
     }
 
-    /// The same for the notes of a partition.
+    /// The same for a change that cannot be refused.
+    pub(crate) async fn update_stream(&self, name: &str, change: impl Fn(&mut StoredStream)) -> Result<(), LinkError> {
+        self.change_stream(name, |stream| {
+            change(&mut stream.stored);
+            Ok(())
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// The same for the state of a partition.
     pub(crate) async fn update_partition_state(
         &self,
         stream: &Stream,
@@ -220,13 +249,13 @@ impl Links {
     ) -> Result<(), LinkError> {
         for _ in 0..ATTEMPTS_MAX {
             let before = self.partition_state(stream, partition);
-            let mut notes = before.clone();
-            change(&mut notes);
-            if notes == before {
+            let mut state = before.clone();
+            change(&mut state);
+            if state == before {
                 return Ok(());
             }
 
-            let command = ChangeLinked { partitions: vec![(partition, notes.into_entry())], ..stream.change() };
+            let command = ChangeLinked { partitions: vec![(partition, state.into_entry())], ..stream.change() };
             match self.local().commit(LinkCommand::Change(command)).await {
                 Err(LinkError::Stale) => {}
                 stored => return stored,

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use liftbridge_auth::Limit;
-use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition, record_bytes, record_memory_bytes};
+use liftbridge_broker::{
+    Fetch, FetchGoal, Isolation, LinkError, LinkRefusal, StartPosition, record_bytes, record_memory_bytes,
+};
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_gate::Caller;
 use liftbridge_pool::Claim;
@@ -10,7 +12,8 @@ use liftbridge_proto::v1::{PartitionSpan, ReturnStraysRequest};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, PartitionId};
 
 use crate::Links;
-use crate::controller::refused;
+use crate::commands::CommandResult;
+use crate::facts::{Outcome, StrayFate};
 use crate::stored::Stream;
 
 /// Returned strays are unpacked and published in parts of about this much memory.
@@ -18,6 +21,13 @@ const PART_BYTES_TARGET: usize = 256 * 1024;
 
 /// About the memory of a message that waits for its commit, besides its record.
 const PUBLISH_BYTES: usize = 256;
+
+/// What `links strays` does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StrayAction {
+    List,
+    Publish,
+}
 
 /// The next part of the strays that a caller has sent.
 struct UnpackedStrays {
@@ -32,11 +42,11 @@ impl UnpackedStrays {
         let mut records = Vec::new();
         let mut unpacked_bytes = 0;
         while !rest.is_empty() && memory.size().max(unpacked_bytes) < PART_BYTES_TARGET {
-            let batch = Batch::parse(&rest).map_err(refused)?;
+            let batch = Batch::parse(&rest).map_err(invalid)?;
             rest = rest.slice(batch.bytes().len()..);
             unpacked_bytes += batch.unpacked_bytes();
             for record in batch.records() {
-                let record = record.map_err(refused)?;
+                let record = record.map_err(invalid)?;
                 if !memory.try_resize(memory.size() + record_memory_bytes(&record) + PUBLISH_BYTES) {
                     return Err(LinkError::unavailable(memory.refuse()));
                 }
@@ -61,38 +71,46 @@ impl Links {
 
     /// A stream that has a new source knows its strays only after it has reached that.
     pub(crate) fn check_strays_known(&self, stream: &Stream) -> Result<(), LinkError> {
-        let knows = |(id, _)| self.partition_state(stream, id).stored.compared_after == stream.stored.source_changes;
+        let knows = |(id, _)| self.partition_state(stream, id).has_compared(stream);
         if stream.stored.mirrored.is_none() || stream.agreed.numbered_partitions().all(knows) {
             return Ok(());
         }
-        Err(refused("its strays are not known yet, because it has not reached its new source: see `links status`"))
+        Err(LinkRefusal::StraysUnknown
+            .because("its strays are not known yet, because it has not reached its new source: see `links status`"))
     }
 
     /// Lists the strays, or sends them to the present source.
-    pub(crate) async fn strays(&self, stream: &Stream, publishes: bool) -> Result<Vec<String>, LinkError> {
-        let (name, ranges, mut lines) = (stream.name(), self.stray_ranges(stream), Vec::new());
-        if publishes || ranges.is_empty() {
+    pub(crate) async fn strays(&self, stream: &Stream, action: StrayAction) -> CommandResult {
+        let ranges = self.stray_ranges(stream);
+        // An operator who hears that there are none, or that all are published, may delete the stream.
+        if action == StrayAction::Publish || ranges.is_empty() {
             self.check_strays_known(stream)?;
         }
-        let partitions = ranges.iter().filter_map(|it| Some((stream.agreed.id, PartitionId::new(it.partition)?)));
-        let logs = self.local().committed(partitions.collect()).await;
+
+        let key_of = |partition| Some((stream.agreed.id, PartitionId::new(partition)?));
+        let partitions = ranges.iter().filter_map(|range| key_of(range.partition)).collect();
+        let logs = self.local().committed(partitions).await;
+        let fate_of_kept = match action {
+            StrayAction::List => StrayFate::Kept,
+            StrayAction::Publish => StrayFate::Published,
+        };
+        let mut facts = Vec::new();
         for PartitionSpan { partition, start, end } in ranges {
-            let log = logs.iter().find(|((_, id), _)| id.get() == partition).map(|(_, log)| log.start.get());
-            let kept = log.ok_or_else(|| LinkError::unavailable("the strays cannot be read now"))?.clamp(start, end);
-            for (offsets, fate) in [
-                (start..kept, " were removed by retention"),
-                (kept..end, if publishes { " were published" } else { "" }),
-            ] {
-                lines.extend(
-                    (!offsets.is_empty())
-                        .then(|| format!("{name}/{partition}  {} to {}{fate}", offsets.start, offsets.end - 1)),
-                );
+            let log = key_of(partition).and_then(|key| logs.get(&key));
+            let log = log.ok_or_else(|| LinkError::unavailable("the strays cannot be read now"))?;
+            let first_kept = log.start.get().clamp(start, end);
+            for (offsets, fate) in [(start..first_kept, StrayFate::RemovedByRetention), (first_kept..end, fate_of_kept)]
+            {
+                if !offsets.is_empty() {
+                    facts.push(Outcome::Strays { stream: stream.name(), partition, offsets, fate }.to_fact());
+                }
             }
         }
-        if publishes {
+
+        if action == StrayAction::Publish {
             self.move_strays(stream, |strays| self.send_strays(stream, strays)).await?;
         }
-        Ok(lines)
+        Ok(facts)
     }
 
     /// Copies the strays to `NAME.strays`.
@@ -113,18 +131,16 @@ impl Links {
     ) -> Result<(), LinkError> {
         while let Some(range) = self.stray_ranges(stream).first() {
             let strays = self.read_strays(stream, range).await?;
-            let (partition, next) = (strays.partition, strays.next);
+            let partition = strays.partition;
+            let next = strays.next;
             keep(strays).await?;
-            let noted = self.update_partition_state(stream, partition, |notes| {
-                notes
-                    .stored
-                    .strays
-                    .iter_mut()
-                    .filter(|it| it.end == range.end)
-                    .for_each(|it| it.start = it.start.max(next));
-                notes.stored.strays.retain(|it| it.start < it.end);
+            let saving = self.update_partition_state(stream, partition, |state| {
+                for listed in state.stored.strays.iter_mut().filter(|it| it.end == range.end) {
+                    listed.start = listed.start.max(next);
+                }
+                state.stored.strays.retain(|it| it.start < it.end);
             });
-            noted.await?;
+            saving.await?;
         }
         Ok(())
     }
@@ -150,10 +166,11 @@ impl Links {
     async fn send_strays(&self, stream: &Stream, Strays { partition, records, .. }: Strays) -> Result<(), LinkError> {
         let id_prefix = id_prefix(stream, partition);
         let Some(source) = &stream.stored.mirrored else {
-            return Err(refused("this cluster is its source again, so its readers get the strays as they are"));
+            return Err(LinkRefusal::NotAMirror
+                .because("this cluster is its source again, so its readers get the strays as they are"));
         };
-        let link = self.link_to(&source.cluster_id).ok_or_else(|| refused("there is no link to its source"))?;
-        let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(refused)?.bytes().clone()));
+        let link = self.link_to_source(source)?;
+        let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(invalid)?.bytes().clone()));
         let batches = batches.collect::<Result<Vec<_>, LinkError>>()?.concat().into();
         let request =
             ReturnStraysRequest { stream: source.stream.clone(), partition: partition.get(), id_prefix, batches };
@@ -169,10 +186,12 @@ impl Links {
         let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest } = request;
         // The former source may have got more partitions during the cut.
         let count = self.stream(&stream).and_then(|it| u32::try_from(it.agreed.partitions.len()).ok());
-        let partition = count
-            .and_then(|count| PartitionId::new(partition.checked_rem(count)?))
-            .filter(|_| !self.broker.is_servers_stream(&stream));
-        let partition = partition.ok_or_else(|| refused("the stream takes no strays"))?;
+        let partition = match count.and_then(|count| PartitionId::new(partition.checked_rem(count)?)) {
+            // Strays are stored as the server's own messages, so a caller could otherwise write to internal streams.
+            Some(partition) if !self.broker.is_servers_stream(&stream) => partition,
+            _ => return Err(LinkRefusal::NotWritable.because("the stream takes no strays")),
+        };
+
         while !rest.is_empty() {
             let memory = caller.claim();
             let part =
@@ -181,14 +200,16 @@ impl Links {
             caller.wait_for_turn(Limit::Produce, bytes as u64, None).await.map_err(LinkError::unavailable)?;
             let messages = self.as_messages(&id_prefix, part.records);
             self.local()
-                .publish_for(&stream, partition, messages, |request| caller.admit(request).map_err(refused))
+                .publish_for(&stream, partition, messages, |request| {
+                    caller.admit(request).map_err(|error| LinkRefusal::SourceRefused.because(error))
+                })
                 .await?;
             rest = part.rest;
         }
         Ok(())
     }
 
-    /// A stray without a message id gets its old place and time as one.
+    /// A stray without a message id gets its old offset and time as one. So a repeated run does not store it twice.
     fn as_messages(&self, id_prefix: &str, records: Vec<Record>) -> Vec<Message> {
         let now = self.local().now();
         let message = |record: Record| {
@@ -209,4 +230,8 @@ impl Links {
 /// It is the same in all clusters, because several may have the same strays.
 fn id_prefix(stream: &Stream, partition: PartitionId) -> String {
     format!("{}/{partition}/", stream.stored.identity)
+}
+
+fn invalid(error: impl std::fmt::Display) -> LinkError {
+    LinkRefusal::Invalid.because(error)
 }

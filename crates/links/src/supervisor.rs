@@ -1,7 +1,6 @@
-//! Starts and ends feeds and stewards as the metadata changes.
+//! Starts and ends fetchers and link controllers as the metadata changes.
 
 use std::collections::HashMap;
-use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Links;
-use crate::controller::LinkController;
+use crate::controller::{LinkController, TakeoverWork};
 use crate::fetcher::{Assignment, Fetcher, FetcherMode};
 use crate::local_status::{FetcherKey, FetcherStats};
 use crate::rules::conflicts::ConflictPolicy;
@@ -24,39 +23,53 @@ const RECONCILE_DEBOUNCE: Duration = Duration::from_millis(20);
 /// A server can stop being the controller without a change of the metadata.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tasks by key, each with what it was made from.
-struct Tasks<K, V>(HashMap<K, (V, AbortOnDropHandle<()>)>);
+/// A running task, and what it was made from. Dropping it ends the task.
+struct Task<V> {
+    made_from: V,
+    _handle: AbortOnDropHandle<()>,
+}
 
-impl<K: Eq + Hash, V: PartialEq> Tasks<K, V> {
-    /// Keeps the tasks that are still wanted as they are, and starts the others.
-    fn set<F: Future<Output = ()> + Send + 'static>(&mut self, wanted: Vec<(K, V, F)>) {
-        let mut before = std::mem::take(&mut self.0);
-        for (key, value, task) in wanted {
-            let kept = before.remove(&key).filter(|(known, _)| *known == value);
-            self.0.insert(key, kept.unwrap_or_else(|| (value, AbortOnDropHandle::new(tokio::spawn(task)))));
+impl<V: PartialEq> Task<V> {
+    /// Keeps the running task if it was made from the same value, and starts a new one otherwise.
+    fn keep_or_start<F>(running: Option<Self>, made_from: V, start: impl FnOnce(&V) -> F) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(task) = running.filter(|task| task.made_from == made_from) {
+            return task;
         }
+        let handle = AbortOnDropHandle::new(tokio::spawn(Box::pin(start(&made_from))));
+        Self { made_from, _handle: handle }
     }
 }
+
+type Fetchers = HashMap<FetcherKey, Task<Assignment>>;
+/// By the name of the link, with its version.
+type Controllers = HashMap<String, Task<u64>>;
 
 impl Links {
     /// Copies until it is dropped, or the broker stops.
     pub async fn run(self: Arc<Self>) {
-        let (mut fetchers, mut controllers, mut seen) = (Tasks(HashMap::new()), Tasks(HashMap::new()), None);
+        let mut fetchers = Fetchers::new();
+        let mut controllers = Controllers::new();
+        let mut seen = None;
+        let mut takeovers = TakeoverWork::Due;
         loop {
-            let (version, is_controller) = (self.local().version(), self.local().is_controller());
-            if seen.replace((version, is_controller)) != Some((version, is_controller)) {
+            let version = self.local().version();
+            let is_controller = self.local().is_controller();
+            if seen != Some((version, is_controller)) {
+                seen = Some((version, is_controller));
                 let links = Vec::from_iter(self.links().into_iter().map(Arc::new));
                 self.remotes.lock().retain(|name, _| links.iter().any(|link| link.name == *name));
-                fetchers.set(self.fetchers(&links));
-                let tended = if is_controller { &links[..] } else { &[] };
-                self.local_status.lock().entries.retain(|name, _| tended.iter().any(|link| link.name == *name));
-                let controller =
-                    |link: &Arc<Link>| (link.name.clone(), link.version, LinkController::new(&self, link).run());
-                controllers.set(tended.iter().map(controller).collect());
+                fetchers = self.reconcile_fetchers(fetchers, &links);
+                let controlled = if is_controller { &links[..] } else { &[] };
+                controllers = self.reconcile_controllers(controllers, controlled);
+                takeovers = TakeoverWork::Due;
             }
-            if is_controller {
-                self.finish_takeovers().await;
+            if is_controller && takeovers == TakeoverWork::Due {
+                takeovers = self.finish_takeovers().await;
             }
+
             if timeout(RECONCILE_INTERVAL, self.local().version_after(version)).await == Ok(None) {
                 return;
             }
@@ -64,47 +77,58 @@ impl Links {
         }
     }
 
-    fn fetchers(
-        self: &Arc<Self>,
-        links: &[Arc<Link>],
-    ) -> Vec<(FetcherKey, Assignment, impl Future<Output = ()> + use<>)> {
-        let (streams, now) = (self.linked_streams(), self.local().now());
-        let (mut wanted, mut local_status) = (Vec::new(), self.local_status.lock());
-        let mut gauges = std::mem::take(&mut local_status.fetchers);
+    fn reconcile_controllers(self: &Arc<Self>, mut running: Controllers, links: &[Arc<Link>]) -> Controllers {
+        self.local_status.lock().entries.retain(|name, _| links.iter().any(|link| link.name == *name));
+        let mut wanted = Controllers::new();
+        for link in links {
+            let start = |_: &u64| LinkController::new(self, link).run();
+            wanted.insert(link.name.clone(), Task::keep_or_start(running.remove(&link.name), link.version, start));
+        }
+        wanted
+    }
+
+    fn reconcile_fetchers(self: &Arc<Self>, mut running: Fetchers, links: &[Arc<Link>]) -> Fetchers {
+        let streams = self.linked_streams();
+        let now = self.local().now();
+        let mut wanted = Fetchers::new();
+        let mut local_status = self.local_status.lock();
+        // The statistics outlast a restart of their fetcher. A takeover reads the source's last known end from them.
+        let mut known_stats = std::mem::take(&mut local_status.fetchers);
         for stream in streams.into_iter().map(Arc::new) {
             for assignment in self.assignments(&stream, links) {
-                let Assignment { source, source_partition, .. } = &assignment;
                 let key = FetcherKey {
                     stream: stream.agreed.id,
-                    identity: source.identity,
-                    source_partition: *source_partition,
+                    identity: assignment.source.identity,
+                    source_partition: assignment.source_partition,
                 };
-                let stats = gauges.remove(&key).unwrap_or_else(|| Arc::new(Mutex::new(FetcherStats::new(now))));
+                let stats = known_stats.remove(&key).unwrap_or_else(|| Arc::new(Mutex::new(FetcherStats::new(now))));
                 local_status.fetchers.insert(key, Arc::clone(&stats));
-                let fetcher = Fetcher {
-                    links: Arc::clone(self),
-                    stream: Arc::clone(&stream),
-                    assignment: assignment.clone(),
-                    stats,
+
+                let start = |assignment: &Assignment| {
+                    let assignment = assignment.clone();
+                    Fetcher { links: Arc::clone(self), stream: Arc::clone(&stream), assignment, stats }.run()
                 };
-                // Most of these are never started, so the large future is made only by the task.
-                wanted.push((key, assignment, async move { Box::pin(fetcher.run()).await }));
+                wanted.insert(key, Task::keep_or_start(running.remove(&key), assignment, start));
             }
         }
         wanted
     }
 
-    /// The feeds of a stream whose partitions are led here.
+    /// The fetchers of a stream whose partitions are led here.
     fn assignments(&self, stream: &Stream, links: &[Arc<Link>]) -> Vec<Assignment> {
-        let (generation, mut all) = (stream.stored.generation, Vec::new());
+        let generation = stream.stored.generation;
+        let mut all = Vec::new();
         let mut add = |source: &StoredSource, mode, targets: &mut dyn Iterator<Item = u32>| {
             let link = links.iter().find(|link| link.stored.cluster_id == source.cluster_id);
+
+            // Without the targets, a new partition of the source does not restart the fetchers of the others.
             let source = Arc::new(StoredSource { targets: Vec::new(), ..source.clone() });
             all.extend(targets.zip(0..).filter_map(|(target, source_partition)| {
                 let partition = PartitionId::new(target)?;
                 let agreed =
                     stream.agreed.partition(partition).filter(|it| it.leader.as_ref() == Some(self.broker.id()))?;
-                let (link, source) = (link.cloned(), Arc::clone(&source));
+                let link = link.cloned();
+                let source = Arc::clone(&source);
                 Some(Assignment {
                     partition,
                     epoch: agreed.leader_epoch,
@@ -116,6 +140,7 @@ impl Links {
                 })
             }));
         };
+
         if let Some(source) = &stream.stored.mirrored {
             let mode = match stream.stored.handover {
                 Some(Handover::TakesOver(skipped)) => FetcherMode::Takeover { generation, skipped },

@@ -43,6 +43,12 @@ pub trait ArchiveReads: Debug + Send + Sync {
 pub enum ReadClient {
     /// The connection with this number.
     Connection(u64),
+    /// The queue with this id, as it reads messages for their first delivery.
+    Queue(u64),
+    /// The same queue as it reads messages again. Those lie far behind the new ones, so they need their own blocks.
+    QueueRetries(u64),
+    /// A reader of a link to another cluster. The links of a server number their readers.
+    Link(u64),
     /// Its requests have no common mark. All such clients of a stream count as one.
     Unnamed,
 }
@@ -78,14 +84,18 @@ impl ArchivedBlock {
             let end = from.first().map_or(self.offsets.end, |batch| covered(batch).start.min(self.offsets.end));
             return Err(if reverse { start..offset.next() } else { offset..end });
         };
-        let (mut earlier, mut later) = (before.iter().rev(), after.iter());
-        let (mut taken, mut reach, mut bytes) = (vec![first.clone()], covered(first), first.bytes().len());
+        let mut earlier = before.iter().rev();
+        let mut later = after.iter();
+        let mut taken = vec![first.clone()];
+        let mut reach = covered(first);
+        let mut bytes = first.bytes().len();
         while bytes < bytes_max
             && let Some(next) = if reverse { earlier.next() } else { later.next() }
             && (covered(next).start == reach.end || covered(next).end == reach.start)
             && covered(next).start < self.offsets.end
         {
-            (reach, bytes) = (covered(next), bytes + next.bytes().len());
+            reach = covered(next);
+            bytes += next.bytes().len();
             taken.push(next.clone());
         }
         Ok(taken)
@@ -101,7 +111,8 @@ mod tests {
     #[test]
     fn a_read_stops_at_lost_offsets_and_the_next_one_names_them() {
         let batch = |offset| {
-            let (offset, time) = (Offset::new(offset), Timestamp::EPOCH);
+            let offset = Offset::new(offset);
+            let time = Timestamp::EPOCH;
             Batch::of_record(&Record { offset, time, key: None, value: "v".into(), headers: Vec::new() }, 0).unwrap()
         };
         let block = ArchivedBlock { offsets: Offset::new(1)..Offset::new(9), batches: [1, 2, 5, 6].map(batch).into() };

@@ -103,7 +103,10 @@ pub use metrics::{Metrics, as_gauge};
 pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
 pub use producers::{AgreedProducers, ProducerLimits, ProducerMemoryUse, ProducersQuery, ProducersReport};
-pub use read::{ReadBatches, ReadFailure, Subscription, record_bytes, record_copy, record_memory_bytes};
+pub use read::{
+    ReadBatches, ReadContent, ReadFailure, ReadOutcome, Subscription, WaitingRead, record_bytes, record_copy,
+    record_memory_bytes,
+};
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{
     Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, Isolation, PartitionRoute, Publish, StartPosition,

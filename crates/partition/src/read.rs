@@ -12,7 +12,7 @@ mod subscription;
 mod tail_budget;
 mod visibility;
 
-pub use batch_reads::ReadBatches;
+pub use batch_reads::{ReadBatches, ReadContent, ReadOutcome, WaitingRead};
 #[cfg(test)]
 pub(crate) use delivery::READ_BYTES_MODEST;
 pub use delivery::{record_bytes, record_copy, record_memory_bytes};

@@ -47,7 +47,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
-pub use links::{LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
+pub use links::{LinkFact, LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
 pub use log_position::{InvalidPosition, LogPosition, WrittenPosition};
 pub use message::{
     ATOMIC_BYTES_MAX, ATOMIC_MESSAGES_MAX, HEADER_COUNT_MAX, Header, MESSAGE_BYTES_LIMIT, Message, REPLY_HEADER,

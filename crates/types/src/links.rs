@@ -33,7 +33,9 @@ impl<'a> Origin<'a> {
     /// Reads the value of the header.
     pub fn parse(value: &'a [u8]) -> Option<Self> {
         let mut parts = str::from_utf8(value).ok()?.splitn(4, '/');
-        let (link, partition, offset) = (parts.next()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let link = parts.next()?;
+        let partition = parts.next()?.parse().ok()?;
+        let offset = parts.next()?.parse().ok()?;
         Some(Self::new(link, partition, Offset::new(offset), Timestamp::from_nanos(parts.next()?.parse().ok()?)))
     }
 }
@@ -85,6 +87,47 @@ pub struct LinkedStream {
     pub is_degraded: bool,
     /// What else an operator should know.
     pub notes: Vec<String>,
+    /// For programs: the notes, and why partitions need an operator. Older servers send none.
+    pub facts: Vec<LinkFact>,
+}
+
+/// One thing that a change of links has done, or that their status reports. `docs/federation.md` lists the kinds and
+/// their fields. A field that does not apply is `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkFact {
+    /// What has happened, such as `linked` or `strays-published`. Later releases may add kinds.
+    pub kind: String,
+    /// The same as a sentence.
+    pub text: String,
+    /// The name of the link.
+    pub link: Option<String>,
+    /// The name of the stream here.
+    pub stream: Option<String>,
+    /// Its name in the source.
+    pub source_stream: Option<String>,
+    /// The id of the other cluster.
+    pub cluster_id: Option<String>,
+    /// A state as in [`LinkedStream::state`].
+    pub state: Option<String>,
+    /// A group, a cursor or a queue, as `KIND/NAME`.
+    pub group: Option<String>,
+    /// The partition.
+    pub partition: Option<u32>,
+    /// The first offset that it is about.
+    pub first_offset: Option<Offset>,
+    /// The last offset that it is about.
+    pub last_offset: Option<Offset>,
+    /// Where new messages begin after a takeover.
+    pub next_offset: Option<Offset>,
+    /// A number of offsets.
+    pub count: Option<u64>,
+    /// How far the mirror is behind.
+    pub lag: Option<Duration>,
+    /// The time of a message.
+    pub time: Option<Timestamp>,
+    /// The size that a message must not exceed.
+    pub limit_bytes: Option<u64>,
 }
 
 #[cfg(test)]

@@ -17927,7 +17927,7 @@ pub struct TakeoverTerms {
     #[prost(uint64, optional, tag = "1")]
     pub skip_offsets: ::core::option::Option<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeLinkResponse {
     /// For people.
     #[prost(string, repeated, tag = "1")]
@@ -17935,6 +17935,50 @@ pub struct ChangeLinkResponse {
     /// The streams that were changed.
     #[prost(string, repeated, tag = "2")]
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For programs: one for each of `lines`.
+    #[prost(message, repeated, tag = "3")]
+    pub facts: ::prost::alloc::vec::Vec<LinkFact>,
+}
+/// One thing that a command has done, or that the status reports. docs/federation.md lists the kinds and their fields.
+/// A field that does not apply is empty or absent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkFact {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The same as a sentence.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub link: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub source_stream: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub state: ::prost::alloc::string::String,
+    /// As `KIND/NAME`.
+    #[prost(string, tag = "8")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "9")]
+    pub partition: ::core::option::Option<u32>,
+    /// Both are inclusive.
+    #[prost(uint64, optional, tag = "10")]
+    pub first_offset: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "11")]
+    pub last_offset: ::core::option::Option<u64>,
+    /// Where new messages begin after a takeover.
+    #[prost(uint64, optional, tag = "12")]
+    pub next_offset: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "13")]
+    pub count: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "14")]
+    pub lag_ms: ::core::option::Option<u64>,
+    #[prost(int64, optional, tag = "15")]
+    pub time: ::core::option::Option<i64>,
+    #[prost(uint64, optional, tag = "16")]
+    pub limit_bytes: ::core::option::Option<u64>,
 }
 /// How to reach another cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -17991,7 +18035,7 @@ pub struct LinkStatusResponse {
     pub streams: ::prost::alloc::vec::Vec<LinkedStreamStatus>,
 }
 /// One stream of one link. Without a stream it is about the link itself.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LinkedStreamStatus {
     #[prost(string, tag = "1")]
     pub link: ::prost::alloc::string::String,
@@ -18026,6 +18070,9 @@ pub struct LinkedStreamStatus {
     pub is_degraded: bool,
     #[prost(string, repeated, tag = "16")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For programs: the notes, and why partitions need an operator.
+    #[prost(message, repeated, tag = "17")]
+    pub facts: ::prost::alloc::vec::Vec<LinkFact>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkRulesRequest {
@@ -18464,6 +18511,24 @@ pub struct StoredPartition {
     /// The `source_changes` of its stream when it last held its log against the source. Only then are its strays known.
     #[prost(uint64, tag = "7")]
     pub compared_after: u64,
+    /// The figures of `taken_over`. They are only shown, so it does no harm that older servers drop them.
+    #[prost(message, optional, tag = "11")]
+    pub takeover: ::core::option::Option<StoredTakeover>,
+}
+/// What a takeover has found in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredTakeover {
+    /// The end of the copied offsets, and the time of the last one if the log still had it.
+    #[prost(uint64, tag = "1")]
+    pub copied_end: u64,
+    #[prost(int64, optional, tag = "2")]
+    pub last_time: ::core::option::Option<i64>,
+    /// How many more offsets the source was known to have.
+    #[prost(uint64, tag = "3")]
+    pub missing: u64,
+    /// Where new messages begin.
+    #[prost(uint64, tag = "4")]
+    pub next_offset: u64,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,5 +1,6 @@
 //! Links between real clusters, through the command line. A proxy on loopback cuts and slows them.
 
+mod answers;
 mod clusters;
 mod competing_sources;
 mod failover;

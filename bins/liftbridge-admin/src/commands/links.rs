@@ -6,8 +6,10 @@ mod status;
 use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, LinkChange, LinkChanged, LinkOptions, LinkTarget, LinkedStream, Links};
-use serde_json::json;
+use liftbridge_client::{
+    Client, LinkChange, LinkChanged, LinkFact, LinkOptions, LinkTarget, LinkedStream, Links, Offset,
+};
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::confirmation::{ConfirmationArguments, optional_yes};
@@ -149,9 +151,12 @@ pub(crate) struct Chosen {
 impl Chosen {
     fn options(&self) -> LinkOptions {
         let mut options = LinkOptions::default();
-        (options.pattern, options.rename) = (self.streams.clone(), self.rename.clone().unwrap_or_default());
-        (options.replicas, options.stops_at_gap) = (self.replicas.unwrap_or_default(), self.on_gap == "stop");
-        (options.is_unencrypted, options.ignores_schemas) = (self.unencrypted, self.ignore_schemas);
+        options.pattern = self.streams.clone();
+        options.rename = self.rename.clone().unwrap_or_default();
+        options.replicas = self.replicas.unwrap_or_default();
+        options.stops_at_gap = self.on_gap == "stop";
+        options.is_unencrypted = self.unencrypted;
+        options.ignores_schemas = self.ignore_schemas;
         options
     }
 }
@@ -160,17 +165,23 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
     let links = client.links();
     let changed = match command {
         LinksCommand::Status => return status::show(&links.status().await?, output),
-        LinksCommand::Rules { link, apply } => return rules::run(client, &link, apply, output).await,
+        LinksCommand::Rules { link, apply } => {
+            let mode = if apply { rules::Mode::Apply } else { rules::Mode::DryRun };
+            return rules::run(client, &link, mode, output).await;
+        }
         LinksCommand::Add { link, servers, routes, plaintext, rate } => {
             let mut target = LinkTarget::default();
-            (target.servers, target.routes) = (servers, routes.into_iter().collect());
-            (target.is_plaintext, target.bytes_per_second) = (plaintext, rate.unwrap_or_default());
+            target.servers = servers;
+            target.routes = routes.into_iter().collect();
+            target.is_plaintext = plaintext;
+            target.bytes_per_second = rate.unwrap_or_default();
             links.change(&link, LinkChange::Add(target)).await?
         }
         LinksCommand::Remove { link, pattern } => links.change(&link, LinkChange::Remove(pattern)).await?,
         LinksCommand::Mirror { chosen, groups, own } => {
             let mut options = chosen.options();
-            (options.groups, options.own_settings) = (groups, own);
+            options.groups = groups;
+            options.own_settings = own;
             links.change(&chosen.link, LinkChange::Mirror(options)).await?
         }
         LinksCommand::Merge { chosen, conflicts } => {
@@ -200,7 +211,42 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
                 .await?
         }
     };
-    output.result(&json!({ "streams": changed.streams, "lines": changed.lines }), || text(&changed))
+    let facts = Vec::from_iter(changed.facts.iter().map(fact_view));
+    output.result(&json!({ "streams": changed.streams, "lines": changed.lines, "facts": facts }), || text(&changed))
+}
+
+/// A fact as JSON, without the fields that do not apply to its kind.
+fn fact_view(fact: &LinkFact) -> Value {
+    let mut view = json!({
+        "kind": fact.kind,
+        "text": fact.text,
+        "link": fact.link,
+        "stream": fact.stream,
+        "source_stream": fact.source_stream,
+        "cluster_id": fact.cluster_id,
+        "state": fact.state,
+        "group": fact.group,
+        "partition": fact.partition,
+        "first_offset": fact.first_offset.map(Offset::get),
+        "last_offset": fact.last_offset.map(Offset::get),
+        "next_offset": fact.next_offset.map(Offset::get),
+        "count": fact.count,
+        "lag_seconds": fact.lag.map(|lag| lag.as_secs_f64()),
+        "time": fact.time.map(values::time_text),
+        "limit_bytes": fact.limit_bytes,
+    });
+    if let Some(fields) = view.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    view
+}
+
+fn writable_fact(stream: &str) -> LinkFact {
+    let mut fact = LinkFact::default();
+    fact.kind = "writable".to_owned();
+    fact.text = format!("{stream}  is writable here");
+    fact.stream = Some(stream.to_owned());
+    fact
 }
 
 fn text(changed: &LinkChanged) -> String {
@@ -215,13 +261,19 @@ async fn until_writable(links: &Links, mut begun: LinkChanged, timeout: Duration
         rows.retain(|row| begun.streams.contains(&row.stream));
         let is_open = |row: &&LinkedStream| row.kind == "source" && row.state != "taking-over";
         if begun.streams.iter().all(|name| rows.iter().filter(is_open).any(|row| row.stream == *name)) {
-            let lines = rows
-                .iter()
-                .filter(is_open)
-                .map(|row| [format!("{}  is writable here", row.stream)].into_iter().chain(row.notes.clone()));
-            begun.lines = lines.flatten().collect();
+            begun.lines.clear();
+            begun.facts.clear();
+            for row in rows.iter().filter(is_open) {
+                let writable = writable_fact(&row.stream);
+                begun.lines.push(writable.text.clone());
+                begun.lines.extend_from_slice(&row.notes);
+                begun.facts.push(writable);
+                begun.facts.extend_from_slice(&row.facts);
+            }
             return Ok(begun);
         }
+
+        // This looks at the text, because older servers send no facts.
         let given_up =
             rows.iter().find_map(|row| Some((row, row.notes.iter().find(|it| it.starts_with("the last switch"))?)));
         if let Some((row, note)) = given_up {

@@ -18,13 +18,13 @@ const STREAMS_MAX: usize = 5000;
 /// Shows links to the recorder of one scrape.
 pub(super) fn show_links(streams: &[LinkedStream]) {
     describe();
-    for it in streams.iter().take(STREAMS_MAX) {
-        let labels = vec![Label::new("link", it.link.clone()), Label::new("stream", it.stream.clone())];
-        let is_up = !it.is_degraded && it.state != "waiting";
+    for row in streams.iter().take(STREAMS_MAX) {
+        let labels = vec![Label::new("link", row.link.clone()), Label::new("stream", row.stream.clone())];
+        let is_up = !row.is_degraded && row.state != "waiting";
         metrics::gauge!(UP, labels.clone()).set(f64::from(is_up));
-        metrics::gauge!(LAG_MESSAGES, labels.clone()).set(as_gauge(it.lag_messages));
-        metrics::gauge!(LAG_SECONDS, labels.clone()).set(it.lag.as_secs_f64());
-        let counts = [it.copied_bytes, it.missed_offsets, it.conflicts, it.restarts];
+        metrics::gauge!(LAG_MESSAGES, labels.clone()).set(as_gauge(row.lag_messages));
+        metrics::gauge!(LAG_SECONDS, labels.clone()).set(row.lag.as_secs_f64());
+        let counts = [row.copied_bytes, row.missed_offsets, row.conflicts, row.restarts];
         for (name, count) in [COPIED, MISSED, CONFLICTS, RESTARTS].into_iter().zip(counts) {
             metrics::counter!(name, labels.clone()).absolute(count);
         }

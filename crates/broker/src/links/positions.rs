@@ -30,7 +30,7 @@ pub enum PositionKind {
     Cursor,
     /// A group of Kafka's clients.
     Kafka,
-    /// A queue. Its position is its oldest open message.
+    /// A queue. Its position is its oldest pending message.
     Queue,
 }
 
@@ -69,23 +69,35 @@ pub struct QueueDefinition {
 impl Positions {
     /// Without any position.
     pub fn new(kind: PositionKind, name: String, stream: String) -> Self {
-        let (offsets, texts, is_own, has_members, queue) = Default::default();
-        Self { kind, name, stream, offsets, texts, is_own, has_members, queue }
+        Self {
+            kind,
+            name,
+            stream,
+            offsets: BTreeMap::new(),
+            texts: BTreeMap::new(),
+            is_own: false,
+            has_members: false,
+            queue: QueueDefinition::default(),
+        }
     }
 }
 
 /// One entry for each stream that the group reads.
 fn of_kafka_group(group: &Group, id_of: impl Fn(&str) -> Option<StreamId>) -> Vec<Positions> {
-    let (KafkaGroup { id, member_count, view, .. }, mut all) = (group.details(&id_of), BTreeMap::new());
+    let KafkaGroup { id, member_count, view, .. } = group.details(&id_of);
+    let mut all = BTreeMap::new();
     for stream in view.streams().into_iter().filter(|name| id_of(name).is_some()) {
         let none = Positions::new(PositionKind::Kafka, id.clone(), stream.to_owned());
         all.insert(stream, Positions { has_members: member_count > 0, ..none });
     }
     for ((stream, partition), kept) in group.offsets_in(&id_of) {
         let Some(positions) = all.get_mut(stream.as_str()) else { continue };
-        let (partition, text) = (partition.cast_unsigned(), &kept.committed.metadata);
+        let partition = partition.cast_unsigned();
+        let text = &kept.committed.metadata;
         positions.offsets.insert(partition, kept.committed.offset);
-        positions.texts.extend((!text.is_empty()).then(|| (partition, text.clone())));
+        if !text.is_empty() {
+            positions.texts.insert(partition, text.clone());
+        }
         positions.is_own |= !kept.is_copy;
     }
     all.into_values().collect()
@@ -112,7 +124,8 @@ impl LinkCalls<'_> {
     pub async fn local_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
         let local = &self.node.replicas.streams;
         let id_of = |name: &str| local.get(name).filter(|_| streams.contains(name)).map(|stream| stream.id);
-        let (mut all, cursors) = (Vec::new(), self.broker.agreed(CURSORS.name));
+        let mut all = Vec::new();
+        let cursors = self.broker.agreed(CURSORS.name);
         let partitions = cursors.iter().flat_map(|table| table.numbered_partitions());
         let led =
             Vec::from_iter(partitions.filter(|(_, it)| it.leader.as_ref() == Some(self.broker.id())).map(|(id, _)| id));
@@ -133,6 +146,7 @@ impl LinkCalls<'_> {
                 });
             }
         }
+
         for partition in self.broker.kafka().led_group_partitions() {
             let shard = self.broker.kafka().groups_in(partition).await.map_err(LinkError::unavailable)?;
             let found =
@@ -147,8 +161,11 @@ impl LinkCalls<'_> {
     /// # Errors
     /// When their states cannot be read.
     pub async fn queue_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
-        let (mut all, mut queues) = (Vec::new(), self.broker.queues().all());
-        queues.retain(|it| !it.settings().reports && it.streams.keys().any(|name| streams.contains(name.as_str())));
+        let mut all = Vec::new();
+        let mut queues = self.broker.queues().all();
+        queues.retain(|entry| {
+            !entry.settings().reports && entry.streams.keys().any(|name| streams.contains(name.as_str()))
+        });
         for queue in queues {
             let described = self.broker.queues().describe(&Authorized::internal(()), queue).await;
             let crate::queues::DescribedQueue { queue, workers, partitions, .. } =
@@ -161,12 +178,15 @@ impl LinkCalls<'_> {
                     stream: own[0].stream.to_string(),
                     offsets: own
                         .iter()
-                        .map(|it| {
-                            (it.progress.head.id.stream_partition.partition.get(), kafka_offset(it.progress.oldest))
+                        .map(|entry| {
+                            (
+                                entry.progress.head.id.stream_partition.partition.get(),
+                                kafka_offset(entry.progress.oldest),
+                            )
                         })
                         .collect(),
                     texts: BTreeMap::new(),
-                    is_own: own.iter().any(|it| it.progress.head.totals.delivered > 0),
+                    is_own: own.iter().any(|entry| entry.progress.head.totals.delivered > 0),
                     has_members: !workers.is_empty(),
                     queue: QueueDefinition {
                         settings: queue.texts().clone(),
@@ -194,36 +214,15 @@ impl LinkCalls<'_> {
         let Positions { kind, name, offsets, queue, .. } = positions;
         match kind {
             PositionKind::Cursor => {
-                let set = |(partition, position): (u32, i64)| {
+                let store = |(partition, position): (u32, i64)| {
                     let name = CursorName {
                         cursor: name.clone(),
                         stream: stream.name.to_string(),
                         partition: partition.cast_signed(),
-                    }
-                    .checked();
-                    async move {
-                        let name = name.map_err(LinkError::unavailable)?;
-                        let (member, connection_id, owner, transaction) = Default::default();
-                        let stream = Some(stream.id);
-                        let set = SetCursor {
-                            name,
-                            position,
-                            stream,
-                            reset: true,
-                            member,
-                            connection_id,
-                            owner,
-                            transaction,
-                            copy: Some(copy),
-                        };
-                        self.broker
-                            .cursors()
-                            .set_cursor(Authorized::internal(set))
-                            .await
-                            .map_err(LinkError::unavailable)
-                    }
+                    };
+                    self.store_cursor(stream.id, name, position, copy)
                 };
-                stream::iter(offsets.clone()).map(set).buffer_unordered(STORE_BATCH_MAX).try_collect().await
+                stream::iter(offsets.clone()).map(store).buffer_unordered(STORE_BATCH_MAX).try_collect().await
             }
             PositionKind::Kafka => {
                 self.store_kafka_positions(stream, positions, copy).await.map_err(LinkError::unavailable)
@@ -232,7 +231,28 @@ impl LinkCalls<'_> {
         }
     }
 
-    /// The same for a group of Kafka's clients.
+    async fn store_cursor(
+        self,
+        stream: StreamId,
+        name: CursorName,
+        position: i64,
+        copy: PositionCopy,
+    ) -> Result<(), LinkError> {
+        let request = SetCursor {
+            name: name.checked().map_err(LinkError::unavailable)?,
+            position,
+            stream: Some(stream),
+            reset: true,
+            member: None,
+            connection_id: None,
+            owner: None,
+            transaction: None,
+            copy: Some(copy),
+        };
+        self.broker.cursors().set_cursor(Authorized::internal(request)).await.map_err(LinkError::unavailable)
+    }
+
+    /// Stores the copied positions of a group of Kafka's clients.
     ///
     /// # Errors
     /// See [`Self::store_positions`].
@@ -265,16 +285,21 @@ impl LinkCalls<'_> {
         stream: &Stream,
         name: &str,
         offsets: &BTreeMap<u32, i64>,
-        facts: QueueDefinition,
+        definition: QueueDefinition,
     ) -> Result<(), LinkError> {
-        let (queues, id) = (self.broker.queues(), GroupId::new(name).map_err(LinkError::unavailable)?);
+        let queues = self.broker.queues();
+        let id = GroupId::new(name).map_err(LinkError::unavailable)?;
         queues.make_store().await.map_err(LinkError::unavailable)?;
-        let mut queue =
-            queues.known(name).as_deref().cloned().unwrap_or_else(|| Queue::new(id, None, facts.has_kafka_defaults));
+        let mut queue = queues
+            .known(name)
+            .as_deref()
+            .cloned()
+            .unwrap_or_else(|| Queue::new(id, None, definition.has_kafka_defaults));
         let rights_before = rights_for_copies(&queue);
         let had_bodies = queue.settings().dead_letter_body;
-        queue.set_texts(facts.settings).map_err(LinkError::unavailable)?;
-        queue.is_share_group |= facts.is_share_group;
+        queue.set_texts(definition.settings).map_err(LinkError::unavailable)?;
+        queue.is_share_group |= definition.is_share_group;
+
         let start = |id: u32| Offset::new(offsets.get(&id).map_or(0, |offset| offset.unsigned_abs()));
         let mut starts = Vec::from_iter(stream.numbered_partitions().map(|(id, _)| start(id.get())));
         while starts.pop_if(|start| *start == Offset::ZERO).is_some() {}

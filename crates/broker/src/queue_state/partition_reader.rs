@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BatchError, Record};
-use liftbridge_partition::{Isolation, Partition, ReadBatches, ReadClient, ReadFailure, SubscribeError};
+use liftbridge_partition::{
+    Isolation, Partition, ReadBatches, ReadClient, ReadContent, ReadFailure, ReadOutcome, SubscribeError, WaitingRead,
+};
 use liftbridge_queues::{ReadBuffer, StreamPartition};
 use liftbridge_types::{LeaderEpoch, Offset};
-use tokio::time::timeout;
 
 use crate::streams::{LocalPartition, Purpose};
 
@@ -17,7 +18,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(20);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// How long the search for one message waits for the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The size of a read for messages that were given before. They seldom lie close together.
+/// The size of a read for messages that were delivered before. They seldom lie close together.
 pub(super) const RETRY_READ_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
@@ -66,7 +67,8 @@ impl From<BatchError> for Unreadable {
 impl PartitionReader {
     /// `None` unless this server leads the partition. The partition does not pause itself while this lives.
     pub(crate) fn of(queue: u64, stream_partition: StreamPartition, partition: &Arc<LocalPartition>) -> Option<Self> {
-        let (epoch, replica) = (partition.leadership_here()?, Arc::clone(partition.leading_replica()?));
+        let epoch = partition.leadership_here()?;
+        let replica = Arc::clone(partition.leading_replica()?);
         replica.published_state().count_group_reader(true);
         Some(Self { stream_partition, partition: Arc::clone(partition), replica, epoch, queue })
     }
@@ -75,7 +77,7 @@ impl PartitionReader {
         self.partition.is_led_here_under(self.epoch)
     }
 
-    /// Whether no other server can be giving the same messages: the lease holds, and no handover is under way.
+    /// Whether no other server can be delivering the same messages: the lease holds, and no handover is under way.
     pub(crate) fn may_deliver(&self) -> bool {
         self.is_still_leader()
             && [Purpose::Answer, Purpose::PublishForwarded].iter().all(|it| self.partition.replica_for(*it).is_some())
@@ -83,11 +85,6 @@ impl PartitionReader {
 
     pub(crate) fn log_start(&self) -> Offset {
         self.replica.status().log_start
-    }
-
-    /// New messages and retries are far apart, so each kind has its own place in the cache of the archive.
-    fn client(&self, is_new: bool) -> ReadClient {
-        ReadClient::Connection(u64::MAX - 2 * self.queue - u64::from(is_new))
     }
 
     /// The batches from `start` on, and their part of the memory for reads.
@@ -99,12 +96,20 @@ impl PartitionReader {
         owner: Option<&Owner>,
         isolation: Isolation,
     ) -> Result<ReadBatches, Unreadable> {
-        self.replica.pass_blocks(start, self.client(is_new));
-        let read = self.replica.read_batches(start, bytes_max, self.client(is_new), owner, isolation).await?;
-        match self.replica.archive_outage().filter(|_| read.is_on_its_way) {
-            Some(outage) => Err(ReadFailure::Archive(outage).into()),
-            None if read.batches.is_empty() => Err(Unreadable::TRANSIENT),
-            None => Ok(read),
+        let client = if is_new { ReadClient::Queue(self.queue) } else { ReadClient::QueueRetries(self.queue) };
+        let content = ReadContent::Visible(isolation);
+        self.read_batches(WaitingRead { start, bytes_max, client, owner, content, archive_timeout: Duration::ZERO })
+            .await
+    }
+
+    /// Returns at least one batch, and waits for the archive at most once.
+    async fn read_batches(&self, mut request: WaitingRead<'_>) -> Result<ReadBatches, Unreadable> {
+        loop {
+            match self.replica.read_or_wait(request, ()).await? {
+                ReadOutcome::Ready(read, ()) if !read.batches.is_empty() => return Ok(read),
+                ReadOutcome::Waited if !request.archive_timeout.is_zero() => request.archive_timeout = Duration::ZERO,
+                ReadOutcome::Ready(..) | ReadOutcome::Waited => return Err(Unreadable::TRANSIENT),
+            }
         }
     }
 
@@ -117,13 +122,23 @@ impl PartitionReader {
         if let Some(buffer) = buffer.as_mut().filter(|buffer| buffer.covers(offset)) {
             return Ok(buffer.record(offset)?);
         }
+
         let status = self.replica.status();
         if !(status.log_start..status.log_end).contains(&offset) {
+            // Only a leader that is certain of its role may say that a message is gone. A later leader may have it.
             return if self.may_deliver() { Ok(None) } else { Err(Unreadable::TRANSIENT) };
         }
-        let _ = timeout(ARCHIVE_TIMEOUT, self.replica.wait_for_block(offset, self.client(false))).await;
-        // The message was given, so the queue may see it.
-        let read = self.read(offset, false, RETRY_READ_BYTES, None, Isolation::ReadUncommitted).await?;
+
+        let request = WaitingRead {
+            start: offset,
+            bytes_max: RETRY_READ_BYTES,
+            client: ReadClient::QueueRetries(self.queue),
+            owner: None,
+            // The message was delivered before, so the queue may see it.
+            content: ReadContent::Visible(Isolation::ReadUncommitted),
+            archive_timeout: ARCHIVE_TIMEOUT,
+        };
+        let read = self.read_batches(request).await?;
         Ok(buffer.insert(ReadBuffer::new(offset, read.batches)).record(offset)?)
     }
 }

@@ -1,13 +1,14 @@
 //! A partition that this server leads, or follows in sync, for the reads of one request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
-    Isolation, Partition, PartitionStatus, ProducersQuery, PublishError, ReadBatches, ReadClient, ReadFailure,
-    StartPosition, SubscribeError,
+    Isolation, Partition, PartitionStatus, ProducersQuery, PublishError, ReadBatches, ReadClient, ReadContent,
+    ReadFailure, ReadOutcome, StartPosition, SubscribeError, WaitingRead,
 };
 use liftbridge_replication::ProducerSummary;
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, StreamId, Timestamp};
@@ -16,6 +17,16 @@ use tokio::sync::futures::Notified;
 use crate::broker::{Broker, ReadCalls};
 use crate::peers::calls::AskCommitted;
 use crate::streams::{Purpose, Target};
+
+/// How long the read for a copy waits for a block before it looks whether the archive has an outage.
+const COPY_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The replicas that may answer a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AnsweredBy {
+    Leader,
+    LeaderOrFollower,
+}
 
 /// Why this server cannot answer for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +58,7 @@ impl ReadCalls<'_> {
     /// # Errors
     /// See [`NotLed`].
     pub fn led(self, request: &Authorized<()>, stream: &str, partition: i32) -> Result<LedPartition, NotLed> {
-        self.led_or_followed(request, stream, partition)
-            .and_then(|it| (!it.is_follower).then_some(it).ok_or(NotLed::NotLeader))
+        self.find_replica(request, stream, partition, AnsweredBy::Leader)
     }
 
     /// The same, or a replica that is in sync. That has only committed messages to give, and leaves all doubts to the
@@ -62,6 +72,16 @@ impl ReadCalls<'_> {
         stream: &str,
         partition: i32,
     ) -> Result<LedPartition, NotLed> {
+        self.find_replica(request, stream, partition, AnsweredBy::LeaderOrFollower)
+    }
+
+    fn find_replica(
+        self,
+        request: &Authorized<()>,
+        stream: &str,
+        partition: i32,
+        answered_by: AnsweredBy,
+    ) -> Result<LedPartition, NotLed> {
         let target = self.broker.publishing().asked_target(stream, partition).map_err(|error| match error {
             // The stream is agreed on, and this server is about to open it.
             _ if self.broker.agreed_partition(stream, partition).is_some() => NotLed::NotLeader,
@@ -72,6 +92,10 @@ impl ReadCalls<'_> {
         })?;
         let (leader, epoch) = target.partition.leadership();
         let is_follower = leader.as_ref() != Some(self.broker.id());
+        if is_follower && answered_by == AnsweredBy::Leader {
+            return Err(NotLed::NotLeader);
+        }
+
         let replica = Arc::clone(target.partition.replica_for(purpose(is_follower)).ok_or(NotLed::NotLeader)?);
         Ok(LedPartition {
             broker: self.broker.clone(),
@@ -97,7 +121,8 @@ impl LedPartition {
 
     /// The followers to which a reader at this offset can be sent.
     pub fn followers_for(&self, offset: Offset) -> Vec<BrokerId> {
-        let (status, me) = (self.status(), self.broker.id());
+        let status = self.status();
+        let me = self.broker.id();
         if self.is_follower
             || self.replica.is_pausing()
             || !(status.log_start..=status.high_watermark).contains(&offset)
@@ -153,19 +178,24 @@ impl LedPartition {
     pub async fn has_more(&self, start: Offset) -> Result<bool, ReadFailure> {
         let status = self.status();
         let is_in_log = (status.log_start..=status.log_end).contains(&start);
-        let is_in_doubt = match self.is_follower {
-            true => !is_in_log,
-            false => start > status.log_end && Box::pin(self.may_be_led_elsewhere()).await,
+        let is_in_doubt = if self.is_follower {
+            !is_in_log
+        } else {
+            start > status.log_end && Box::pin(self.may_be_led_elsewhere()).await
         };
         if is_in_doubt || !self.is_still_led() {
             return Err(SubscribeError::NotLeader.into());
         }
-        is_in_log.then(|| start < self.readable_end()).ok_or(ReadFailure::OutOfRange)
+        if !is_in_log {
+            return Err(ReadFailure::OutOfRange);
+        }
+        Ok(start < self.readable_end())
     }
 
     /// Asks the other replicas. A leadership can move while the lease lasts, and the metadata here may lag.
     async fn may_be_led_elsewhere(&self) -> bool {
-        let (member, stream) = (&self.broker.node.member, self.broker.agreed(self.target.stream.name.as_str()));
+        let member = &self.broker.node.member;
+        let stream = self.broker.agreed(self.target.stream.name.as_str());
         let Some(agreed) = stream.as_ref().and_then(|stream| stream.partition(self.target.id)) else { return true };
         let answers = agreed.replicas.iter().filter(|id| **id != member.id).map(|id| async move {
             let led = member.ask(id, AskCommitted(vec![self.id()])).await;
@@ -186,19 +216,27 @@ impl LedPartition {
             .map_err(|failure| if self.is_follower { SubscribeError::NotLeader.into() } else { failure })
     }
 
-    /// See [`Partition::read_for_copy`].
+    /// Reads for a link. See [`Partition::read_or_wait`].
     ///
     /// # Errors
     /// When the log cannot be read here.
-    pub async fn read_for_copy(
+    pub async fn read_for_copy<G>(
         &self,
         start: Offset,
         bytes_max: usize,
-        connection: u64,
-    ) -> Result<ReadBatches, ReadFailure> {
+        client: ReadClient,
+        guards: G,
+    ) -> Result<ReadOutcome<G>, ReadFailure> {
         self.resume().await?;
-        self.pass_blocks(start, connection);
-        self.replica.read_for_copy(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref()).await
+        let request = WaitingRead {
+            start,
+            bytes_max,
+            client,
+            owner: self.owner.as_ref(),
+            content: ReadContent::ForCopy,
+            archive_timeout: COPY_ARCHIVE_TIMEOUT,
+        };
+        self.replica.read_or_wait(request, guards).await
     }
 
     /// The first committed message that was stored at this time or later, or else the end of those.

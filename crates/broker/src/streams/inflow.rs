@@ -14,7 +14,7 @@ pub(crate) enum Inflow {
     Copy,
     /// An import sends it batches.
     Import,
-    /// It mirrors a stream of another cluster. Its text goes on with a blank and the name of that.
+    /// It mirrors a stream of another cluster. Its stored text is `link SOURCE`.
     Link,
     /// It is a fixed state of another stream.
     Pinned,
@@ -31,6 +31,11 @@ impl Inflow {
         [Self::Restore, Self::Copy, Self::Import, Self::Link, Self::Pinned]
             .into_iter()
             .find(|inflow| text.split(' ').next() == Some(&inflow.to_string()))
+    }
+
+    /// The stored text for a mirror of `source`. [`source_of_mirror`] reads it.
+    pub(crate) fn text_of_mirror(source: &str) -> String {
+        format!("{} {source}", Self::Link)
     }
 
     pub(crate) fn is_mount(self) -> bool {

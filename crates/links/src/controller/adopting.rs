@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::LinkError;
+use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_metadata_raft::{Command, CreateStream, LinkCommand, ReplicaCount, decode_settings};
 use liftbridge_proto::v1::{LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -39,7 +39,7 @@ impl MatchedStream<'_> {
 
     pub(crate) fn settings(&self) -> Result<SettingOverrides, LinkError> {
         decode_settings(&self.stream.settings)
-            .map_err(|error| refused(format_args!("its settings cannot be read: {error}")))
+            .map_err(|error| LinkRefusal::Unsupported.because(format_args!("its settings cannot be read: {error}")))
     }
 
     fn source(&self) -> StoredSource {
@@ -54,8 +54,8 @@ impl MatchedStream<'_> {
     }
 }
 
-pub(crate) fn refused(reason: impl std::fmt::Display) -> LinkError {
-    LinkError::Refused(reason.to_string())
+fn bad_name(error: impl std::fmt::Display) -> LinkError {
+    LinkRefusal::BadName.because(error)
 }
 
 impl Links {
@@ -64,7 +64,8 @@ impl Links {
         let mut stream = self.new_stream(name, matched)?;
         stream.at = Timestamp::from_nanos(matched.stream.identity);
 
-        let (identity, generation) = (matched.stream.identity, matched.stream.generation);
+        let identity = matched.stream.identity;
+        let generation = matched.stream.generation;
         let stored = StoredStream { identity, generation, mirrored: Some(matched.source()), ..StoredStream::default() };
         self.set_mirror(&mut stream.overrides, &stored);
         self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
@@ -74,23 +75,37 @@ impl Links {
     pub(crate) async fn adopt_mirror(&self, mut own: Stream, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         if own.name() == SCHEMAS.name && own.stored.identity != matched.stream.identity {
             let logs = self.local().committed([(own.agreed.id, PartitionId::default())].into()).await;
-            if logs.first().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?.1.end.get() > 0 {
-                return Err(refused("the registry of this cluster is not empty"));
+            let log = logs.values().next().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?;
+            // The ids that this registry has given out mean other schemas in the source.
+            if log.visible_end.get() > 0 {
+                return Err(LinkRefusal::OtherRegistry.because("the registry of this cluster is not empty"));
             }
-            (own.stored.identity, own.stored.generation) = (matched.stream.identity, matched.stream.generation);
+            own.stored.identity = matched.stream.identity;
+            own.stored.generation = matched.stream.generation;
         }
         if own.stored.identity != matched.stream.identity {
-            return Err(refused("another stream has that name here: give the mirror another one with `--as`"));
+            return Err(LinkRefusal::NameTaken
+                .because("another stream has that name here: give the mirror another one with `--as`"));
         }
+
+        // A mirror appends at the source's offsets, so nothing else may write to its log.
         let is_filled = own.stored.mirrored.is_none() && own.agreed.overrides.topic_configs.is_mirror();
         if is_filled || !own.stored.merged.is_empty() || own.stored.handover.is_some() {
-            return Err(refused("a restore, a bridge, a merge or a change of its writer is at work on it"));
+            return Err(
+                LinkRefusal::InUse.because("a restore, a bridge, a merge or a change of its writer is at work on it")
+            );
         }
+
+        // Only a switch or a rejoin demotes a writer, because those check that another cluster writes.
         if own.stored.mirrored.is_none()
             && (own.version > 0 || matched.stream.source_cluster == self.broker.cluster_id())
         {
-            return Err(refused("this cluster is its source: see `links switch` and `links rejoin`"));
+            return Err(
+                LinkRefusal::NotAMirror.because("this cluster is its source: see `links switch` and `links rejoin`")
+            );
         }
+
+        // A restored log may have gaps that its metadata lacks. Its fetchers learn them from the source.
         own.stored.is_adopted |= own.version == 0;
         roles::set_source(&mut own.stored, matched.source());
         self.put_stream(&own, SettingOverrides::default()).await
@@ -100,35 +115,47 @@ impl Links {
     pub(crate) async fn add_merge(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         let theirs = matched.settings()?;
         if matched.stream.name == SCHEMAS.name || theirs.optimistic_concurrency_control == Some(true) {
-            return Err(refused("a registry, or a stream with concurrency control, cannot be merged"));
+            return Err(
+                LinkRefusal::NotMergeable.because("a registry, or a stream with concurrency control, cannot be merged")
+            );
         }
+
         let new = self.new_stream(name, matched)?;
         if self.stream(name).is_none() {
             self.local().commit(Command::CreateStream(new)).await?;
         }
         let changed = self.change_stream(name, |own| {
             let applied = self.local().effective_settings(&own.agreed.overrides);
-            let (identity, merged) = (matched.stream.identity, &own.stored.merged);
+            let identity = matched.stream.identity;
+            let merged = &own.stored.merged;
             if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
-                return Err(refused("it is a mirror here, or has concurrency control"));
+                return Err(LinkRefusal::NotMergeable.because("it is a mirror here, or has concurrency control"));
             }
             if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
-                return Err(refused("it is encrypted there, and not here: allow that with `--unencrypted`"));
+                return Err(LinkRefusal::NeedsEncryption
+                    .because("it is encrypted there, and not here: allow that with `--unencrypted`"));
             }
-            let is_other =
-                |it: &&StoredSource| it.cluster_id != matched.cluster.cluster_id || it.stream != matched.stream.name;
+
+            // A stream and its mirrors share an identity. Merging two of them would bring the same messages twice.
+            let is_other = |source: &&StoredSource| {
+                source.cluster_id != matched.cluster.cluster_id || source.stream != matched.stream.name
+            };
             if own.stored.identity == identity || merged.iter().filter(is_other).any(|it| it.identity == identity) {
-                return Err(refused("it has the messages of that stream already"));
+                return Err(LinkRefusal::Exists.because("it has the messages of that stream already"));
             }
             if applied.compact_enabled && merged.iter().filter(is_other).count() >= COMPACTED_MERGES_MAX {
-                return Err(refused(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
+                return Err(LinkRefusal::TooMany
+                    .because(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
             }
+
             let usual = if applied.compact_enabled { ConflictPolicy::Latest } else { ConflictPolicy::All };
-            let present = ConflictPolicy::from_name(&own.stored.conflicts).filter(|_| !merged.is_empty());
+            let present = if merged.is_empty() { None } else { ConflictPolicy::from_name(&own.stored.conflicts) };
             let rule = ConflictPolicy::from_name(&matched.options.conflicts).or(present).unwrap_or(usual);
             if rule == ConflictPolicy::All && applied.compact_enabled {
-                return Err(refused("with `--conflicts all`, compaction would keep another value in each cluster"));
+                return Err(LinkRefusal::NotMergeable
+                    .because("with `--conflicts all`, compaction would keep another value in each cluster"));
             }
+
             match merged.iter().position(|it| !is_other(&it)) {
                 Some(known) => own.stored.merged[known].options = Some(matched.options.clone()),
                 None => own.stored.merged.push(matched.source()),
@@ -140,26 +167,32 @@ impl Links {
     }
 
     fn new_stream(&self, name: &str, matched: MatchedStream<'_>) -> Result<CreateStream, LinkError> {
-        let (theirs, options) = (matched.settings()?, matched.options);
+        let theirs = matched.settings()?;
+        let options = matched.options;
         if self.broker.is_servers_stream(name)
             || name.starts_with("__") && name != matched.stream.name
             || name == SCHEMAS.name
         {
-            return Err(refused("that name belongs to the servers"));
+            return Err(LinkRefusal::Reserved.because("that name belongs to the servers"));
         }
         self.check_schemas(&theirs, matched)?;
+
         let old_name = (name != matched.stream.name).then_some(matched.stream.name.as_str());
         let mut overrides = settings::changes_to_follow(&theirs, &SettingOverrides::default(), options, old_name);
+
+        // The copy of an encrypted stream is stored in plain text only if the operator has said so.
         if theirs.encryption == Some(true) && !options.is_unencrypted {
             if !self.local().has_master_key() {
-                return Err(refused("it is encrypted there, and this cluster has no master key: see `--unencrypted`"));
+                return Err(LinkRefusal::NeedsEncryption
+                    .because("it is encrypted there, and this cluster has no master key: see `--unencrypted`"));
             }
             overrides.encryption = Some(true);
         }
+
         let subject = if matched.stream.subject == matched.stream.name { name } else { &matched.stream.subject };
         Ok(CreateStream {
-            name: StreamName::new(name).map_err(refused)?,
-            subject: Subject::new(subject).map_err(refused)?,
+            name: StreamName::new(name).map_err(bad_name)?,
+            subject: Subject::new(subject).map_err(bad_name)?,
             group: None,
             partitions: matched.stream.partitions,
             replicas: if options.replicas == 0 {
@@ -172,7 +205,8 @@ impl Links {
         })
     }
 
-    /// The ids of two registries mean different schemas.
+    /// Refuses a stream with a schema check unless both clusters use one registry. In another registry, the ids in its
+    /// messages would mean other schemas.
     pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         let is_checked = theirs.topic_configs.iter().any(|(name, _)| SchemaSettings::has_config(name));
         let registry = self.local().schema_registry();
@@ -184,8 +218,9 @@ impl Links {
         {
             return Ok(());
         }
-        Err(refused(
-            "it has a schema check, and the clusters have two registries: mirror `__schemas`, or see `--ignore-schemas`",
+        Err(LinkRefusal::OtherRegistry.because(
+            "it has a schema check, and the clusters have two registries: mirror `__schemas`, or see \
+             `--ignore-schemas`",
         ))
     }
 
@@ -193,10 +228,11 @@ impl Links {
     pub(crate) async fn ensure_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
         let name = format!("{}.{suffix}", of.name());
         if self.stream(&name).is_none() {
-            let (encryption, duplicate_window) = (of.agreed.overrides.encryption, Some(SIDE_STREAM_WINDOW));
+            let encryption = of.agreed.overrides.encryption;
+            let duplicate_window = Some(SIDE_STREAM_WINDOW);
             let stream = CreateStream {
-                name: StreamName::new(&name).map_err(refused)?,
-                subject: Subject::new(&name).map_err(refused)?,
+                name: StreamName::new(&name).map_err(bad_name)?,
+                subject: Subject::new(&name).map_err(bad_name)?,
                 group: None,
                 partitions: 1,
                 replicas: of.agreed.replicas,
@@ -209,8 +245,12 @@ impl Links {
                 at: self.local().now(),
             };
             let created = self.local().commit(Command::CreateStream(stream)).await;
-            // Another partition may have been first.
-            created.map_err(LinkError::unavailable).or_else(|error| self.stream(&name).map(drop).ok_or(error))?;
+            // It is no failure if the fetcher of another partition has created it first.
+            if let Err(error) = created
+                && self.stream(&name).is_none()
+            {
+                return Err(LinkError::unavailable(error));
+            }
         }
         Ok(name)
     }

@@ -28,13 +28,16 @@ impl LinkController {
             outcomes.push((stream.name().to_owned(), outcome));
         }
         // These refusals are about the name or the settings of one stream, which its users choose.
-        let judged = |status: CopyStatus| if status.state == State::Refused { status.caused_by_user() } else { status };
-        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, judged(outcome.err()?)))).collect()
+        let with_severity =
+            |status: CopyStatus| if status.state == State::Refused { status.caused_by_user() } else { status };
+        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, with_severity(outcome.err()?)))).collect()
     }
 
     /// Takes the new streams of the source.
     async fn adopt(&self) -> Vec<(String, Result<(), CopyStatus>)> {
-        let (links, stored, mut outcomes) = (&self.links, &self.link.stored, Vec::new());
+        let links = &self.links;
+        let stored = &self.link.stored;
+        let mut outcomes = Vec::new();
         let mut identities = links.identities();
         for stream in self.source.streams.iter().filter(|it| it.name != SCHEMAS.name) {
             let choose = |patterns| {
@@ -70,7 +73,10 @@ impl LinkController {
     }
 
     async fn follow_mirror(&self, own: &Stream, source: &SourceStream) -> Result<(), CopyStatus> {
-        let (links, agreed) = (&self.links, &own.agreed);
+        let links = &self.links;
+        let agreed = &own.agreed;
+
+        // During a switch, both clusters mirror each other. The demoted one has nothing that this one should follow.
         if source.source_cluster == links.broker.cluster_id() {
             return if own.stored.handover.is_some() {
                 Ok(())
@@ -82,19 +88,24 @@ impl LinkController {
             let command = AddPartitions { name: agreed.name.clone(), partitions: source.partitions };
             links.local().commit(Command::AddPartitions(command)).await?;
         }
+
         let mut options = own.stored.mirrored.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
         // Otherwise the short retention of a mirror would empty its former source after a switch.
         if own.stored.was_source {
             options.own_settings.extend(own.stored.own_settings.iter().chain(&source.own_settings).cloned());
         }
         let matched = MatchedStream { cluster: &self.source, stream: source, options: &options };
-        let (theirs, old_name) = (matched.settings()?, (own.name() != source.name).then_some(source.name.as_str()));
+        let theirs = matched.settings()?;
+        let old_name = (own.name() != source.name).then_some(source.name.as_str());
         let mut changes = settings::changes_to_follow(&theirs, &agreed.overrides, &options, old_name);
-        let [before, after] =
-            [&agreed.overrides, &agreed.overrides.changed_by(&changes)].map(|it| links.local().effective_settings(it));
+        let before = links.local().effective_settings(&agreed.overrides);
+        let after = links.local().effective_settings(&agreed.overrides.changed_by(&changes));
         if own.name() == SCHEMAS.name || before == after {
             changes = SettingOverrides::default();
         }
+
+        // A later takeover needs a generation above the source's. During a handover the generation stays, because the
+        // partitions report their readiness under it.
         let mut changed = own.clone();
         if own.stored.handover.is_none() {
             changed.stored.generation = own.stored.generation.max(source.generation);
@@ -102,15 +113,20 @@ impl LinkController {
         if changes != SettingOverrides::default() || changed.stored != own.stored {
             links.put_stream(&changed, changes).await?;
         }
-        // A former source has had these messages all along.
-        Ok(if own.stored.was_source { Ok(()) } else { links.check_schemas(&theirs, matched) }?)
+
+        // A former source has had these messages all along, so its registry fits them.
+        if !own.stored.was_source {
+            links.check_schemas(&theirs, matched)?;
+        }
+        Ok(())
     }
 
-    /// Gives each new partition of a source its place here. That never changes, because the position is in its log.
+    /// Assigns each new partition of a source to a partition here. That never changes: the merge's position is in that
+    /// partition's log, and in another one it would copy everything again.
     async fn follow_merges(&self, own: &Stream) -> Result<(), CopyStatus> {
         let changed = self.links.change_stream(own.name(), |own| {
-            let (count, rule) =
-                (u32::try_from(own.agreed.partitions.len()).unwrap_or(u32::MAX).max(1), &own.stored.conflicts);
+            let count = u32::try_from(own.agreed.partitions.len()).unwrap_or(u32::MAX).max(1);
+            let rule = &own.stored.conflicts;
             let is_compacted = self.links.local().effective_settings(&own.agreed.overrides).compact_enabled;
             for merged in own.stored.merged.iter_mut().filter(|it| it.cluster_id == self.link.stored.cluster_id) {
                 let Some(source) = self.described(&merged.stream).filter(|it| it.identity == merged.identity) else {
@@ -131,6 +147,7 @@ pub(crate) fn matching_pattern<'a>(patterns: &'a [LinkPattern], stream: &SourceS
     patterns.iter().find(|it| it.pattern == stream.name).or_else(|| patterns.iter().find(fits))
 }
 
+/// Why a merge must wait. In each of these cases, the clusters could end up with different values for one key.
 fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bool) -> Option<String> {
     let keeps_all = rule == ConflictPolicy::All.name();
     if !source.conflicts.is_empty() && source.conflicts != rule {
@@ -142,9 +159,13 @@ fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bo
     if keeps_all && is_compacted {
         return Some("the stream is compacted now: run `links merge` with `--conflicts latest`".to_owned());
     }
-    (!keeps_all && source.partitions != partitions).then(|| {
-        format!("the stream has {} partitions there and {partitions} here: add the missing ones", source.partitions)
-    })
+    if !keeps_all && source.partitions != partitions {
+        return Some(format!(
+            "the stream has {} partitions there and {partitions} here: add the missing ones",
+            source.partitions
+        ));
+    }
+    None
 }
 
 fn assign_partitions(merged: &mut StoredSource, source: &SourceStream, count: u32) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use liftbridge_broker::{LinkError, PositionCopy, PositionKind};
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_proto::v1::stored_stream::Handover;
-use liftbridge_types::SettingOverrides;
+use liftbridge_proto::v1::{StoredSource, StoredStream};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use super::{LinkController, StatusEntries};
@@ -15,7 +15,15 @@ use crate::rules::roles;
 use crate::state::{CopyStatus, State};
 use crate::stored::Stream;
 
+/// Whether [`Links::finish_takeovers`] has to run again although the metadata has not changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TakeoverWork {
+    Done,
+    Due,
+}
+
 impl Links {
+    /// Whether each partition has done its part of the present handover. That of an earlier generation does not count.
     fn is_ready(&self, stream: &Stream) -> bool {
         let mut partitions = stream.agreed.numbered_partitions();
         partitions.all(|(id, _)| self.partition_state(stream, id).stored.ready_in == stream.stored.generation)
@@ -25,25 +33,33 @@ impl Links {
         matches!(stream.stored.handover, Some(Handover::SwitchesUntil(_))) && self.is_ready(stream)
     }
 
-    /// Opens the streams whose partitions have all committed their gaps. That needs neither a link nor a source. What
-    /// fails is tried again at the next look.
-    pub(crate) async fn finish_takeovers(&self) {
-        for mut stream in self.linked_streams() {
-            if matches!(stream.stored.handover, Some(Handover::TakesOver(_))) && self.is_ready(&stream) {
-                // Without it, a group only shows the gap as lag until its next commit.
-                let _ = self.move_groups_to_gaps(&stream).await;
-                roles::open(&mut stream.stored);
-                stream.stored.skips_ids = stream.name() == SCHEMAS.name;
-                let _ = self.put_stream(&stream, SettingOverrides::default()).await;
-            } else if stream.stored.skips_ids && self.local().skip_schema_ids().await.is_ok() {
-                // The stream may have changed meanwhile. If that failed this change, the ids would be skipped again.
-                let noted = self.change_stream(stream.name(), |it| {
-                    it.stored.skips_ids = false;
-                    Ok(())
-                });
-                let _ = noted.await;
+    /// Promotes the streams whose partitions have all committed their gaps. That needs neither a link nor a source.
+    pub(crate) async fn finish_takeovers(&self) -> TakeoverWork {
+        let mut work = TakeoverWork::Done;
+        for stream in self.linked_streams() {
+            if self.finish_takeover(&stream).await.is_err() {
+                work = TakeoverWork::Due;
             }
         }
+        work
+    }
+
+    async fn finish_takeover(&self, stream: &Stream) -> Result<(), LinkError> {
+        // A partition without its gap would give new messages the offsets that the former source has used.
+        if matches!(stream.stored.handover, Some(Handover::TakesOver(_))) && self.is_ready(stream) {
+            // If this fails, a group only shows the gap as lag until its next commit.
+            let _ = self.move_groups_to_gaps(stream).await;
+            self.change_if_same_handover(stream, |stored| {
+                roles::promote(stored);
+                // The former source may have given the next ids to schemas that were never copied.
+                stored.skips_ids = stream.name() == SCHEMAS.name;
+            })
+            .await?;
+        } else if stream.stored.skips_ids {
+            self.local().skip_schema_ids().await?;
+            self.update_stream(stream.name(), |stored| stored.skips_ids = false).await?;
+        }
+        Ok(())
     }
 
     /// A Kafka group that has read all messages may stand before the markers of transactions. Only from the gap itself
@@ -52,7 +68,10 @@ impl Links {
         let all = self.all_positions(&[stream.name().to_owned()].into()).await?;
         let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
         let empty_ends = self.local().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
-            Some((id.get(), kafka_offset(log.end)..self.partition_state(stream, id).gaps.last()?.start.cast_signed()))
+            Some((
+                id.get(),
+                kafka_offset(log.visible_end)..self.partition_state(stream, id).gaps.last()?.start.cast_signed(),
+            ))
         });
         let empty_ends = BTreeMap::from_iter(empty_ends);
         for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
@@ -65,35 +84,49 @@ impl Links {
         Ok(())
     }
 
-    /// Changes a stream unless it has had another handover meanwhile.
-    async fn change_if_same_handover(&self, seen: &Stream, change: impl Fn(&mut Stream)) -> Result<(), LinkError> {
-        let changed = self.change_stream(seen.name(), |stream| {
+    /// Changes a stream unless it has had another handover since it was `seen`. Without this check, a switch that was
+    /// given up meanwhile could be promoted beside its reopened source.
+    async fn change_if_same_handover(
+        &self,
+        seen: &Stream,
+        change: impl Fn(&mut StoredStream),
+    ) -> Result<(), LinkError> {
+        self.change_stream(seen.name(), |stream| {
             if stream.agreed.id == seen.agreed.id
-                && (stream.stored.generation, &stream.stored.handover)
-                    == (seen.stored.generation, &seen.stored.handover)
+                && stream.stored.generation == seen.stored.generation
+                && stream.stored.handover == seen.stored.handover
             {
-                change(stream);
+                change(&mut stream.stored);
             }
             Ok(())
-        });
-        changed.await.map(drop)
+        })
+        .await?;
+        Ok(())
     }
 }
 
+/// What the other cluster says to a request to change its role.
+enum Answer {
+    Agreed,
+    Refused(CopyStatus),
+}
+
 impl LinkController {
+    /// No cluster takes publishers during a switch, so it must not last beyond its deadline.
     pub(super) async fn give_up_late_switches(&self, streams: &[Stream]) -> Result<(), CopyStatus> {
         let now = self.links.local().now().as_nanos();
-        for stream in
-            streams.iter().filter(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(end)) if end < now))
-        {
-            self.give_up(stream, "it did not finish in time").await?;
+        for stream in streams {
+            if matches!(stream.stored.handover, Some(Handover::SwitchesUntil(deadline)) if deadline < now) {
+                self.give_up(stream, "it did not finish in time").await?;
+            }
         }
         Ok(())
     }
 
+    /// Only records the decision. A later round reopens the source, when this cluster can no longer be promoted.
     async fn give_up(&self, stream: &Stream, reason: &str) -> Result<(), LinkError> {
         self.links
-            .change_if_same_handover(stream, |it| roles::begin(&mut it.stored, Handover::GivesUp(reason.to_owned())))
+            .change_if_same_handover(stream, |stored| roles::begin(stored, Handover::GivesUp(reason.to_owned())))
             .await
     }
 
@@ -108,45 +141,84 @@ impl LinkController {
     }
 
     async fn demote_one(&mut self, stream: &Stream) -> Result<(), CopyStatus> {
-        let (own, links) = (&stream.stored, &self.links);
-        let other = match own.handover {
-            Some(Handover::SwitchesUntil(_)) if self.demoted.get(&stream.agreed.id) == Some(&own.generation) => None,
-            Some(Handover::SwitchesUntil(_) | Handover::GivesUp(_)) => own.mirrored.as_ref(),
-            Some(Handover::TakesOver(_)) => None,
-            None => own.rival.as_ref(),
+        let own = &stream.stored;
+        let other = if own.handover.is_some() { &own.mirrored } else { &own.rival };
+        let Some(other) = other.as_ref().filter(|it| it.cluster_id == self.link.stored.cluster_id) else {
+            return Ok(());
         };
-        let Some(other) = other.filter(|it| it.cluster_id == self.link.stored.cluster_id) else { return Ok(()) };
-        let request = roles::request(own, stream.name(), other, links.broker.cluster_id());
-        let answer = self.remote.ask(|it| it.demote(request)).await;
-        let described = self.described(&other.stream);
-        let mirrors_this = described.is_some_and(|it| it.source_cluster == links.broker.cluster_id());
-        // A mirror only passes a takeover on. The writer is the one to show that it has a rival.
-        let is_outdated = own.mirrored.is_some() && described.is_some_and(|it| it.generation >= own.rival_in);
-        match (&own.handover, answer) {
-            (_, Err(status)) if status.state == State::Waiting => return Err(status),
-            (Some(Handover::SwitchesUntil(_)), Ok(_)) => drop(self.demoted.insert(stream.agreed.id, own.generation)),
-            (Some(Handover::SwitchesUntil(_)), Err(status)) => self.give_up(stream, &status.detail).await?,
-            (Some(Handover::GivesUp(_)), Err(status)) if mirrors_this => return Err(status),
-            (Some(Handover::GivesUp(reason)), _) => {
-                links
-                    .change_if_same_handover(stream, |it| {
-                        (it.stored.handover, it.stored.failed_switch) = (None, reason.clone())
-                    })
-                    .await?;
+        match &own.handover {
+            Some(Handover::SwitchesUntil(_)) => self.demote_for_switch(stream, other).await,
+            Some(Handover::GivesUp(reason)) => self.reopen_source(stream, other, reason).await,
+            // The source hears of a takeover only after this cluster is promoted.
+            Some(Handover::TakesOver(_)) => Ok(()),
+            None => self.demote_competing_source(stream, other).await,
+        }
+    }
+
+    async fn demote_for_switch(&mut self, stream: &Stream, source: &StoredSource) -> Result<(), CopyStatus> {
+        if self.demoted.get(&stream.agreed.id) == Some(&stream.stored.generation) {
+            return Ok(());
+        }
+        match self.send_request(stream, source).await? {
+            Answer::Agreed => {
+                self.demoted.insert(stream.agreed.id, stream.stored.generation);
             }
-            (_, Err(status)) if !mirrors_this && !is_outdated => return Err(State::TwoWriters.because(status.detail)),
-            _ => links.change_if_same_handover(stream, |it| it.stored.rival = None).await?,
+            Answer::Refused(status) => self.give_up(stream, &status.detail).await?,
         }
         Ok(())
     }
 
+    async fn reopen_source(&self, stream: &Stream, source: &StoredSource, reason: &str) -> Result<(), CopyStatus> {
+        // While the source is still demoted, ending the handover would leave the stream without a writer.
+        if let Answer::Refused(status) = self.send_request(stream, source).await?
+            && self.mirrors_this_cluster(source)
+        {
+            return Err(status);
+        }
+
+        let end_switch = |stored: &mut StoredStream| {
+            stored.handover = None;
+            reason.clone_into(&mut stored.failed_switch);
+        };
+        Ok(self.links.change_if_same_handover(stream, end_switch).await?)
+    }
+
+    async fn demote_competing_source(&self, stream: &Stream, competing: &StoredSource) -> Result<(), CopyStatus> {
+        if let Answer::Refused(status) = self.send_request(stream, competing).await? {
+            // A mirror only passes a takeover on, and stops when the other cluster has reached that generation. A
+            // writer keeps the warning until the other cluster follows it.
+            let is_outdated = stream.stored.mirrored.is_some()
+                && self.described(&competing.stream).is_some_and(|theirs| theirs.generation >= stream.stored.rival_in);
+            if !self.mirrors_this_cluster(competing) && !is_outdated {
+                return Err(State::TwoWriters.because(status.detail));
+            }
+        }
+        Ok(self.links.change_if_same_handover(stream, |stored| stored.rival = None).await?)
+    }
+
+    /// Fails if there is no answer. The request may have taken effect or not, so the next round sends it again.
+    async fn send_request(&self, stream: &Stream, other: &StoredSource) -> Result<Answer, CopyStatus> {
+        let request = roles::request(&stream.stored, stream.name(), other, self.links.broker.cluster_id());
+        match self.remote.ask(|server| server.demote(request)).await {
+            Ok(_) => Ok(Answer::Agreed),
+            Err(status) if status.state == State::Waiting => Err(status),
+            Err(status) => Ok(Answer::Refused(status)),
+        }
+    }
+
+    fn mirrors_this_cluster(&self, other: &StoredSource) -> bool {
+        self.described(&other.stream).is_some_and(|theirs| theirs.source_cluster == self.links.broker.cluster_id())
+    }
+
+    /// Promotes the mirrors whose partitions have all reached the final end of their demoted source.
     pub(super) async fn finish_switches(&self, ready: &[&Stream]) -> Result<(), CopyStatus> {
         for stream in ready {
             match self.source_of(stream).map(|source| source.partitions) {
+                // The messages of those partitions are not copied yet, and a switch must lose nothing.
                 Some(partitions) if partitions as usize > stream.agreed.partitions.len() => {
                     self.give_up(stream, "the source has new partitions").await?
                 }
-                _ => self.links.change_if_same_handover(stream, |it| roles::open(&mut it.stored)).await?,
+                _ => self.links.change_if_same_handover(stream, roles::promote).await?,
             }
         }
         Ok(())

@@ -23,7 +23,7 @@ pub(super) struct LastMerged {
 }
 
 impl LastMerged {
-    /// By the partition's table of producers.
+    /// Looks it up in the partition's table of producers.
     pub(super) async fn of(led: &LedPartition, producer: ProducerId) -> Result<Option<Self>, CopyStatus> {
         let run = led.producer(producer).await.map_err(not_stored)?.and_then(|it| it.runs.last().copied());
         Ok(run.and_then(|run| {
@@ -35,16 +35,20 @@ impl LastMerged {
         }))
     }
 
-    /// By the batches before `end`, also of other incarnations. The table lacks those that a restore refers to.
+    /// Searches the batches before `end`, also those of other incarnations. After a restore, the table of producers
+    /// lacks the batches that only the archive has.
     pub(super) async fn before(
         led: &LedPartition,
         producer: ProducerId,
         mut end: Offset,
     ) -> Result<Option<Self>, CopyStatus> {
-        let (log_start, reader, mut count) = (led.status().log_start, new_reader_id(), FIRST_SEARCH_OFFSETS);
+        let log_start = led.status().log_start;
+        let reader = new_reader_id();
+        let mut count = FIRST_SEARCH_OFFSETS;
         while end > log_start {
             let start = Offset::new(end.get().saturating_sub(count)).max(log_start);
-            let (mut next, mut last) = (start, None);
+            let mut next = start;
+            let mut last = None;
             while next < end {
                 let found = read(led, next, READ_BYTES_MAX, reader).await?;
                 last = found.batches.iter().rev().find_map(|batch| Self::in_batch(batch, producer)).or(last);
@@ -53,14 +57,19 @@ impl LastMerged {
             if last.is_some() {
                 return Ok(last);
             }
-            (end, count) = (start, count.saturating_mul(2));
+            end = start;
+            count = count.saturating_mul(2);
         }
         Ok(None)
     }
 
     fn in_batch(batch: &Batch, producer: ProducerId) -> Option<Self> {
+        if !batch.is_merged() {
+            return None;
+        }
         let header = batch.header();
-        let (stamp, local_offset) = (header.producer.filter(|_| batch.is_merged())?, header.end_offset().previous()?);
+        let stamp = header.producer?;
+        let local_offset = header.end_offset().previous()?;
         let source_offset =
             merged_offset(stamp.epoch, stamp.base_sequence).plus(local_offset.since(header.base_offset));
         let found = Self { source_offset, local_offset, producer: ProducerId::stored(stamp.id) };

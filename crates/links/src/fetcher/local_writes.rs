@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use liftbridge_broker::LedPartition;
+use liftbridge_broker::{LedPartition, ReadClient};
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId, Timestamp};
 
@@ -25,7 +25,7 @@ pub(super) struct LocalWrites<'a> {
     /// The ids of this partition, and of the merge.
     own: ProducerId,
     merged: ProducerId,
-    reader: u64,
+    reader: ReadClient,
     /// Its indexes share the memory for keys.
     links: &'a Links,
 }
@@ -36,7 +36,8 @@ impl<'a> LocalWrites<'a> {
         Self { index: KeyIndex::default(), end: None, wanted: None, own, merged, reader: new_reader_id(), links }
     }
 
-    /// Reads what the log has new. Afterwards the index can judge `incoming`, whose first time is `since`.
+    /// Reads what the log has new. Afterwards the index has each write that can beat `incoming`, whose first time is
+    /// `since`.
     pub(super) async fn catch_up(
         &mut self,
         led: &LedPartition,
@@ -56,8 +57,11 @@ impl<'a> LocalWrites<'a> {
             next = found.next;
             if self.wanted.is_none() && self.index.bytes() > bytes_max {
                 self.index.forget_before(since);
+
+                // Forgetting more would let an older value win. So the log is read again, for this round's keys only.
                 if self.index.bytes() > bytes_max / 2 {
-                    (self.index, next) = (KeyIndex::default(), first().await?.min(log_end));
+                    self.index = KeyIndex::default();
+                    next = first().await?.min(log_end);
                     self.wanted = Some(keys_of(incoming));
                 }
             }
@@ -69,12 +73,13 @@ impl<'a> LocalWrites<'a> {
 
     pub(super) fn end_round(&mut self) {
         if self.wanted.take().is_some() {
-            (self.index, self.end) = (KeyIndex::default(), None);
+            self.index = KeyIndex::default();
+            self.end = None;
         }
     }
 
     fn add(&mut self, batch: &Batch) -> Result<(), CopyStatus> {
-        let stamp = batch.header().producer.filter(|_| batch.is_merged());
+        let stamp = if batch.is_merged() { batch.header().producer } else { None };
         let producer = stamp.map_or(self.own, |stamp| ProducerId::stored(stamp.id));
         if Version::new(Timestamp::EPOCH, producer).is_from(self.merged) {
             return Ok(());
@@ -85,7 +90,8 @@ impl<'a> LocalWrites<'a> {
             else {
                 continue;
             };
-            // A publisher's own header has no effect.
+
+            // Only a merged record has a real origin. A publisher could otherwise win conflicts with a made-up time.
             let header = record.headers.iter().rfind(|header| stamp.is_some() && header.name == ORIGIN_HEADER);
             let time = header.and_then(|it| Origin::parse(&it.value)).map_or(record.time, |origin| origin.time);
             let origin = header.map(|it| Bytes::copy_from_slice(&it.value)).unwrap_or_default();

@@ -8,6 +8,7 @@ use liftbridge_types::{Message, Offset};
 use tokio::time::Instant;
 
 use super::{Fetcher, FetcherMode, invalid_batch, not_stored};
+use crate::facts::Cause;
 use crate::state::{CopyStatus, State, waiting};
 
 /// A round holds memory that all links share. So its check begins no further batch after this time.
@@ -45,16 +46,16 @@ impl Fetcher {
             if began.elapsed() > ROUND_TIME_MAX {
                 return Err(too_slow(start));
             }
-            let refused = |status| IncompleteCheck { passed_to: start, status };
+            let incomplete = |status| IncompleteCheck { passed_to: start, status };
             for record in batch.records() {
-                let record = record.map_err(|error| refused(invalid_batch(error)))?;
+                let record = record.map_err(|error| incomplete(invalid_batch(error)))?;
                 if began.elapsed() > BATCH_TIME_MAX {
                     return Err(too_slow(record.offset));
                 }
                 if !record.is_expired(now) {
                     let message = Message { key: record.key, value: record.value, headers: record.headers };
                     let verdict = checker.check_copy(&message).await;
-                    verdict.map_err(|error| refused(self.failed_check(record.offset, error)))?;
+                    verdict.map_err(|error| incomplete(self.failed_check(record.offset, error)))?;
                 }
                 tokio::task::consume_budget().await;
             }
@@ -64,12 +65,9 @@ impl Fetcher {
 
     fn failed_check(&self, offset: Offset, error: PublishError) -> CopyStatus {
         let PublishError::Schema { reason } = error else { return not_stored(error) };
-        let refused = State::Refused.because(format_args!(
-            "offset {offset} of the source's partition {} fails the schema check here: {reason}. Change the check, or \
-             repeat `links merge` with all its options and `--ignore-schemas`",
-            self.assignment.source_partition
-        ));
-        refused.caused_by_user()
+        let partition = self.assignment.source_partition;
+        let mismatch = Cause::SchemaMismatch { partition, offset: offset.get(), reason: &reason };
+        State::Refused.because_of(mismatch).caused_by_user()
     }
 }
 

@@ -1,4 +1,5 @@
-//! A merge's feed. It appends the messages that were published in the source, beside those of this cluster's clients.
+//! A merge's fetcher. It appends the messages that were published in the source, beside those of this cluster's
+//! clients.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,10 +17,11 @@ use super::last_merged::LastMerged;
 use super::local_writes::LocalWrites;
 use super::merge_check::IncompleteCheck;
 use super::{Fetcher, invalid_batch, not_stored, verified_batches};
-use crate::copy_call::ReceivedPiece;
+use crate::copy_call::{ReceivedPiece, Slot};
+use crate::facts::Cause;
 use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, incarnation_of, producer_of};
 use crate::rules::marks::mark_in;
-use crate::state::{CopyStatus, State, format_time, waiting};
+use crate::state::{CopyStatus, State, waiting};
 
 /// How far the source's clock may be ahead.
 const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
@@ -50,121 +52,155 @@ struct Merge<'a> {
 }
 
 impl Fetcher {
+    /// Finds where the merge has stopped, and copies from there until something fails.
     pub(super) async fn merge(&self, led: &LedPartition, conflicts: ConflictPolicy) -> Result<Infallible, CopyStatus> {
-        let (source, notes, parted) = (&self.assignment.source, self.progress(), State::Parted.name());
+        let source = &self.assignment.source;
+        let saved = self.progress();
         if !source.obstacle.is_empty() {
             return Err(State::Refused.because(&source.obstacle).caused_by_user());
         }
-        let producer = producer_of(source.identity, self.assignment.source_partition, notes.incarnation);
+
+        // The position is in the stamp of the last merged batch. It is committed with the messages, so a crash repeats
+        // none.
+        let producer = producer_of(source.identity, self.assignment.source_partition, saved.incarnation);
         let last = LastMerged::of(led, producer).await?;
-        if !notes.has_begun && notes.passed_to == 0 && notes.incarnation == 0 {
-            self.find_restored(led, producer, last.is_some()).await?;
+        if !saved.has_begun && saved.passed_to == 0 && saved.incarnation == 0 {
+            self.find_restored(led, producer, last).await?;
         }
-        let (after, own) = (
-            last.map(|it| it.source_offset),
-            producer_of(self.stream.stored.identity, self.assignment.partition.get(), 0),
-        );
-        let stored_to = after.map_or(Offset::ZERO, Offset::next);
-        let (next, mark) = match last {
-            _ if (notes.passed_from..notes.passed_to).contains(&stored_to.get()) => {
-                (Offset::new(notes.passed_to), notes.mark)
-            }
-            Some(last) => (stored_to, last.mark(led).await?),
-            None => (stored_to, None),
-        };
-        let want = CopyWant { mark, after_time: notes.after_time.filter(|_| next == Offset::ZERO), ..self.want(next) };
+        let after = last.map(|it| it.source_offset);
+        let mut next = after.map_or(Offset::ZERO, Offset::next);
+        let mut mark = None;
+        // A saved range with nothing to store counts only if the log reaches its start. Otherwise the messages before
+        // it would be skipped.
+        if (saved.passed_from..saved.passed_to).contains(&next.get()) {
+            next = Offset::new(saved.passed_to);
+            mark = saved.mark;
+        } else if let Some(last) = last {
+            mark = last.mark(led).await?;
+        }
+
+        let after_time = if next == Offset::ZERO { saved.after_time } else { None };
+        let want = CopyWant { mark, after_time, ..self.want(next) };
         let is_first_contact = want.from_start || want.after_time.is_some();
-        let (mut slot, mut first) = match self.open(want).await.map_err(CopyStatus::from) {
-            Err(status) if status.state == State::Parted && notes.accepted == parted => {
-                return self.start_new_incarnation(mark).await;
-            }
+        let (slot, first) = match self.open(want).await.map_err(CopyStatus::from) {
             Err(status) if status.state == State::Parted => {
-                return self
-                    .update_progress(|progress| parted.clone_into(&mut progress.objection))
-                    .await
-                    .and(Err(status));
+                let parted = State::Parted.name();
+                if saved.accepted == parted {
+                    return self.start_new_incarnation(mark).await;
+                }
+                self.update_progress(|progress| parted.clone_into(&mut progress.objection)).await?;
+                return Err(status);
             }
             opened => opened?,
         };
-        let local_writes = (conflicts != ConflictPolicy::All).then(|| LocalWrites::new(own, producer, &self.links));
-        let next = if is_first_contact { Offset::new(first.piece.start) } else { next };
+        // The source has chosen the start. What it loses from there on counts as missed.
         if is_first_contact {
+            next = Offset::new(first.piece.start);
             self.update_progress(|progress| {
-                (progress.has_begun, progress.passed_from, progress.passed_to) = (true, 0, next.get())
+                progress.has_begun = true;
+                progress.passed_from = 0;
+                progress.passed_to = next.get();
             })
             .await?;
         }
-        let mut merge = Merge {
-            fetcher: self,
-            led,
-            link: &self.link()?.name,
-            producer,
-            conflicts,
-            local_writes,
-            after,
-            next,
-            mark,
-        };
-        let mut noted_at = Instant::now();
-        let Err(status): Result<Infallible, CopyStatus> = async {
-            loop {
-                let round = self.round(first, &mut slot).await?;
-                slot = self.wait_until_stored(slot, merge.store_round(&round.pieces)).await?;
-                drop(round);
-                if noted_at.elapsed() > PROGRESS_SAVE_INTERVAL {
-                    merge.save_passed_range().await?;
-                    noted_at = Instant::now();
-                }
-                first = slot.next().await?;
-            }
-        }
-        .await;
+
+        let own = producer_of(self.stream.stored.identity, self.assignment.partition.get(), 0);
+        let local_writes = (conflicts != ConflictPolicy::All).then(|| LocalWrites::new(own, producer, &self.links));
+        let link = &self.link()?.name;
+        let mut merge = Merge { fetcher: self, led, link, producer, conflicts, local_writes, after, next, mark };
+        let Err(status) = merge.copy(slot, first).await;
         let _ = merge.save_passed_range().await;
         Err(status)
     }
 
-    /// A restored log may have messages of this merge, also of later incarnations. They count as passed, so they are
-    /// looked for only once. `is_known` says whether the table has the first incarnation.
-    async fn find_restored(&self, led: &LedPartition, first: ProducerId, is_known: bool) -> Result<(), CopyStatus> {
-        let (identity, partition) = (self.assignment.source.identity, self.assignment.source_partition);
-        let (mut last, mut incarnation, mut newest) = (None, 0, 0);
+    /// Looks for messages of this merge in a restored log, which would otherwise be copied again. If there are some, it
+    /// saves their position and ends the attempt. `in_table` is what the table of producers has for `first`.
+    async fn find_restored(
+        &self,
+        led: &LedPartition,
+        first: ProducerId,
+        in_table: Option<LastMerged>,
+    ) -> Result<(), CopyStatus> {
+        let identity = self.assignment.source.identity;
+        let partition = self.assignment.source_partition;
+        let mut last = None;
+        let mut incarnation = 0;
+        let mut newest = 0;
         while incarnation < newest + EMPTY_INCARNATIONS_MAX && led.status().log_end > Offset::ZERO {
             incarnation += 1;
             if let Some(found) = LastMerged::of(led, producer_of(identity, partition, incarnation)).await? {
-                (last, newest) = (Some(found), incarnation.min(INCARNATIONS_MAX));
+                last = Some(found);
+                newest = incarnation.min(INCARNATIONS_MAX);
             }
         }
-        if last.is_none() && !is_known {
+        if last.is_none() && in_table.is_none() {
             let end = self.stream.agreed.partition(self.assignment.partition).map(|it| it.archive.local_start);
             last = LastMerged::before(led, first, end.unwrap_or_default()).await?;
         }
         let Some(last) = last else { return Ok(()) };
-        let (mark, incarnation) = (last.mark(led).await?, incarnation_of(last.producer));
-        let passed = |it: &mut StoredFeed| {
-            (it.has_begun, it.incarnation, it.passed_to, it.mark) =
-                (true, incarnation, last.source_offset.next().get(), mark)
+        let mark = last.mark(led).await?;
+        let incarnation = incarnation_of(last.producer);
+        let passed = |progress: &mut StoredFeed| {
+            progress.has_begun = true;
+            progress.incarnation = incarnation;
+            progress.passed_to = last.source_offset.next().get();
+            progress.mark = mark;
         };
-        self.update_progress(passed).await.and(Err(waiting("the merge goes on behind the restored messages")))
+        self.update_progress(passed).await?;
+        Err(waiting("the merge goes on behind the restored messages"))
     }
 
     /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
     async fn start_new_incarnation(&self, mark: Option<CopyMark>) -> Result<Infallible, CopyStatus> {
         let incarnation = self.progress().incarnation + 1;
         self.update_progress(|progress| {
-            (progress.incarnation, progress.after_time) = (incarnation, mark.map(|it| it.time).or(progress.after_time));
-            (progress.passed_from, progress.passed_to, progress.mark, progress.source_end) = (0, 0, None, 0);
-            (progress.objection, progress.accepted) = Default::default();
+            progress.incarnation = incarnation;
+            progress.after_time = mark.map(|it| it.time).or(progress.after_time);
+            progress.passed_from = 0;
+            progress.passed_to = 0;
+            progress.mark = None;
+            progress.source_end = 0;
+            progress.objection.clear();
+            progress.accepted.clear();
         })
         .await?;
         Err(waiting("the merge begins anew"))
     }
 }
 
+/// How an attempt to append merged batches has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Appended {
+    All,
+    /// The log has changed since the keys were compared, so the partition has refused a batch.
+    Overtaken,
+}
+
 impl Merge<'_> {
+    async fn copy(&mut self, mut slot: Slot, mut first: ReceivedPiece) -> Result<Infallible, CopyStatus> {
+        let fetcher = self.fetcher;
+        let mut saved_at = Instant::now();
+        loop {
+            let round = fetcher.round(first, &mut slot).await?;
+            slot = fetcher.wait_until_stored(slot, self.store_round(&round.pieces)).await?;
+            drop(round);
+            if saved_at.elapsed() > PROGRESS_SAVE_INTERVAL {
+                self.save_passed_range().await?;
+                saved_at = Instant::now();
+            }
+            first = slot.next().await?;
+        }
+    }
+
     async fn store_round(&mut self, pieces: &[ReceivedPiece]) -> Result<(), CopyStatus> {
-        let (mut batches, mut end, bytes_max) = (Vec::new(), self.next, self.fetcher.message_bytes_max());
+        let mut batches = Vec::new();
+        let mut end = self.next;
+        let bytes_max = self.fetcher.message_bytes_max();
         for received in pieces {
-            let (more, next) = (verified_batches(received, end, bytes_max)?, Offset::new(received.piece.next));
+            let more = verified_batches(received, end, bytes_max)?;
+            let next = Offset::new(received.piece.next);
+
+            // A piece with offsets and no batches says that the source has lost them.
             if more.is_empty() && next > end {
                 self.check_and_store(&std::mem::take(&mut batches), end).await?;
                 self.fetcher.record_missed(&(end..next)).await?;
@@ -178,14 +214,14 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Stores the batches up to `end`. If a publisher writes one of their keys meanwhile, they are judged again.
+    /// Stores the batches up to `end`. If a publisher writes one of their keys meanwhile, they are compared again.
     async fn store(&mut self, batches: &[Batch], end: Offset) -> Result<(), CopyStatus> {
         let mut filled = batches.iter().filter(|batch| batch.header().record_count > 0).map(Batch::header);
         if let Some(first) = filled.next() {
             let latest = self.wait_for_clock(filled.next_back().unwrap_or(first).latest_time()).await?;
 
             let mut held_since = None;
-            while !self.try_to_store(batches, first.append_time.min(latest), latest).await? {
+            while self.try_to_store(batches, first.append_time.min(latest), latest).await? == Appended::Overtaken {
                 if !self.led.status().is_held_back() {
                     held_since = None;
                 } else if held_since.get_or_insert_with(Instant::now).elapsed() > TRANSACTION_TIMEOUT {
@@ -228,23 +264,25 @@ impl Merge<'_> {
     /// A write that follows a read must win, so no message is stored before its origin time. Returns the latest origin
     /// time that the messages get.
     async fn wait_for_clock(&self, theirs: Timestamp) -> Result<Timestamp, CopyStatus> {
-        let (clock, here) = (State::Clock.name(), self.fetcher.links.local());
+        let clock = State::Clock.name();
+        let here = self.fetcher.links.local();
         if self.conflicts == ConflictPolicy::All {
             return Ok(Timestamp::MAX);
         }
-        let notes = self.fetcher.progress();
+        let saved = self.fetcher.progress();
         if theirs.since(here.now()) > CLOCK_LEAD_MAX {
-            if notes.accepted == clock {
+            if saved.accepted == clock {
                 return Ok(here.now());
             }
             self.fetcher.update_progress(|progress| clock.clone_into(&mut progress.objection)).await?;
-            let (theirs, own) = (format_time(theirs), format_time(here.now()));
-            return Err(State::Clock
-                .because(format_args!("a message of the source has the time {theirs}, and here it is {own}")));
+            return Err(State::Clock.because_of(Cause::ClockAhead { theirs, own: here.now() }));
         }
-        if notes.objection == clock || notes.accepted == clock {
+        if saved.objection == clock || saved.accepted == clock {
             self.fetcher
-                .update_progress(|progress| (progress.objection, progress.accepted) = Default::default())
+                .update_progress(|progress| {
+                    progress.objection.clear();
+                    progress.accepted.clear();
+                })
                 .await?;
         }
         while theirs >= here.now() {
@@ -258,14 +296,17 @@ impl Merge<'_> {
         batches: &[Batch],
         since: Timestamp,
         latest: Timestamp,
-    ) -> Result<bool, CopyStatus> {
+    ) -> Result<Appended, CopyStatus> {
         if let Some(local_writes) = &mut self.local_writes {
             local_writes.catch_up(self.led, batches, since).await?;
         }
-        let (fetcher, start) = (self.fetcher, self.after.map_or(self.next, |after| after.next().max(self.next)));
+
+        let fetcher = self.fetcher;
+        let start = self.after.map_or(self.next, |after| after.next().max(self.next));
         let is_compacted = fetcher.settings().compact_enabled;
         let mut writer = MergeWriter::new(self.producer, fetcher.links.local().now(), is_compacted);
-        let (mut lost_count, mut reports) = (0, Vec::new());
+        let mut lost_count = 0;
+        let mut reports = Vec::new();
         let mut origin_of = |record: &Record| {
             let origin =
                 Origin::new(self.link, fetcher.assignment.source_partition, record.offset, record.time.min(latest));
@@ -275,28 +316,35 @@ impl Merge<'_> {
             });
             let Some(winner) = winner else { return Some(Bytes::from(origin.to_string())) };
             lost_count += 1;
-            reports.extend((self.conflicts == ConflictPolicy::Report).then(|| self.report(record, origin, winner)));
+            if self.conflicts == ConflictPolicy::Report {
+                reports.push(self.report(record, origin, winner));
+            }
             None
         };
         batches.iter().try_for_each(|batch| writer.add(batch, start, &mut origin_of)).map_err(invalid_batch)?;
-        let (mut after, compared_end) =
-            (self.after, self.local_writes.as_ref().and_then(|local_writes| local_writes.end));
+
+        // The partition checks these terms as it appends: `after` keeps a batch from being stored twice, and
+        // `compared_end` keeps it from replacing a write that the index has not seen.
+        let mut after = self.after;
+        let compared_end = self.local_writes.as_ref().and_then(|local_writes| local_writes.end);
         let with_terms = |batch: EncodedBatch| {
             let last = batch.producer().map(|it| merged_offset(it.epoch, it.base_sequence + batch.offset_count() - 1));
             CheckedBatch::merged(batch, MergeTerms { after: std::mem::replace(&mut after, last), compared_end })
         };
         let merged = Vec::from_iter(writer.finish().map_err(invalid_batch)?.into_iter().map(with_terms));
+
+        // The losers are reported first. The append moves the position past them, so a crash would lose the reports.
         if !reports.is_empty() {
             let name = fetcher.links.ensure_side_stream(&fetcher.stream, "conflicts").await?;
             fetcher.links.local().publish(&name, PartitionId::default(), reports).await?;
         }
         match fetcher.append(merged).await? {
-            Err(PublishError::IncorrectOffset { .. }) => return Ok(false),
+            Err(PublishError::IncorrectOffset { .. }) => return Ok(Appended::Overtaken),
             stored => stored.map_err(not_stored)?,
         }
         self.after = after;
         fetcher.stats.lock().conflicts += lost_count;
-        Ok(true)
+        Ok(Appended::All)
     }
 
     /// A loser as the conflicts stream gets it. Its id keeps a second attempt from storing it again.
@@ -317,6 +365,7 @@ impl Merge<'_> {
         Message { key: loser.key.clone(), value: loser.value.clone(), headers }
     }
 
+    /// Saves how far the source had nothing to store. The log cannot tell that, because no batch was appended.
     async fn save_passed_range(&self) -> Result<(), CopyStatus> {
         let stored_to = self.after.map_or(Offset::ZERO, Offset::next);
         if self.next <= stored_to {
@@ -324,8 +373,9 @@ impl Merge<'_> {
         }
         self.fetcher
             .update_progress(|progress| {
-                (progress.passed_from, progress.passed_to, progress.mark) =
-                    (stored_to.get(), self.next.get(), self.mark)
+                progress.passed_from = stored_to.get();
+                progress.passed_to = self.next.get();
+                progress.mark = self.mark;
             })
             .await
     }

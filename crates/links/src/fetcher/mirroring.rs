@@ -1,4 +1,4 @@
-//! A mirror's feed. It appends the source's batches at their own offsets.
+//! A mirror's fetcher. It appends the source's batches at their own offsets.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use liftbridge_types::{Offset, Timestamp};
 use super::{Fetcher, FetcherMode, invalid_batch, not_stored, stable_end, verified_batches};
 use crate::copy_call::{ReceivedPiece, Slot};
 use crate::local_log::mark_before;
-use crate::rules::gaps;
+use crate::rules::gaps::{self, Divergence};
 use crate::state::{CopyStatus, State, waiting};
 use crate::stored::{PartitionState, span};
 
@@ -20,6 +20,7 @@ use crate::stored::{PartitionState, span};
 const GAP_OFFSETS_MAX: u32 = 1 << 30;
 
 impl Fetcher {
+    /// Copies from the end of this log on, until something fails.
     pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, CopyStatus> {
         let mut end = stable_end(led).await?;
         self.stats.lock().restore_lag(end..Offset::new(self.progress().source_end));
@@ -44,10 +45,14 @@ impl Fetcher {
         pieces: &[ReceivedPiece],
         end: &mut Offset,
     ) -> Result<(), CopyStatus> {
-        let (mut pending, bytes_max) = (Vec::new(), self.message_bytes_max());
+        let mut pending = Vec::new();
+        let bytes_max = self.message_bytes_max();
         for received in pieces {
-            let (batches, next) = (verified_batches(received, *end, bytes_max)?, Offset::new(received.piece.next));
+            let batches = verified_batches(received, *end, bytes_max)?;
+            let next = Offset::new(received.piece.next);
             self.save_gaps(&received.piece).await?;
+
+            // A piece with offsets and no batches says that the source has lost them.
             if batches.is_empty() && next > *end {
                 self.store(&mut pending).await?;
                 self.skip_lost(led, *end..next).await?;
@@ -58,22 +63,27 @@ impl Fetcher {
         self.store(&mut pending).await
     }
 
-    /// Finds the place in the source at which this log goes on.
+    /// Has the source compare its log with this one, and opens the copy at `end`.
     async fn open_at(&self, led: &LedPartition, end: Offset) -> Result<(Slot, ReceivedPiece), CopyStatus> {
-        let (partition, want) = (self.assignment.partition, self.want(end));
-        let (notes, is_first_contact) = (self.links.partition_state(&self.stream, partition), want.from_start);
-        let (own, is_adopted) = (gaps::before(&notes.gaps, end), self.stream.stored.is_adopted);
-        let gaps = (!is_adopted || notes.stored.knows_gaps).then(|| Gaps { gaps: own.clone() });
-        let (slot, first) = match self
-            .open(CopyWant { mark: self.mark_for_source(led, end).await?, gaps, ..want })
-            .await
-        {
+        let partition = self.assignment.partition;
+        let want = self.want(end);
+        let state = self.links.partition_state(&self.stream, partition);
+        let is_first_contact = want.from_start;
+        let own = gaps::before(&state.gaps, end);
+        let is_adopted = self.stream.stored.is_adopted;
+
+        // A restored log has the source's gaps without knowing them. An empty list would look like a fork.
+        let gaps = (!is_adopted || state.stored.knows_gaps).then(|| Gaps { gaps: own.clone() });
+        let mark = self.mark_for_source(led, end).await?;
+        let (slot, first) = match self.open(CopyWant { mark, gaps, ..want }).await {
             Err(stop) if State::from_name(&stop.state) == State::Parted => self.rejoin(led, end, &own, stop).await?,
             opened => opened?,
         };
-        let agree = |it: &mut PartitionState| {
-            (it.gaps, it.stored.knows_gaps) = (first.piece.gaps.clone(), is_adopted);
-            it.stored.compared_after = self.stream.stored.source_changes;
+
+        let agree = |state: &mut PartitionState| {
+            state.gaps = first.piece.gaps.clone();
+            state.stored.knows_gaps = is_adopted;
+            state.stored.compared_after = self.stream.stored.source_changes;
         };
         self.links.update_partition_state(&self.stream, partition, agree).await?;
         if is_first_contact {
@@ -82,7 +92,8 @@ impl Fetcher {
         Ok((slot, first))
     }
 
-    /// A gap may have strays, and the time of a missed range is not the source's. So neither proves anything.
+    /// The mark of the offset before `end`. There is none in a gap, where this log may have strays, or in a missed
+    /// range, whose time is not the source's. The source would take either for a log that has parted.
     async fn mark_for_source(&self, led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, CopyStatus> {
         let gaps = self.links.partition_state(&self.stream, self.assignment.partition).gaps;
         let is_in_gap = end.previous().is_some_and(|last| gaps::covers(&gaps, &(last..end)));
@@ -92,7 +103,8 @@ impl Fetcher {
         mark_before(led, end).await
     }
 
-    /// Notes the gaps that a piece reaches, before it is stored.
+    /// Saves the gaps that a piece reaches before it is stored. After a crash, a gap that was copied and not saved
+    /// would look like a fork.
     async fn save_gaps(&self, piece: &CopyPiece) -> Result<(), CopyStatus> {
         if piece.gaps.is_empty() {
             return Ok(());
@@ -122,25 +134,30 @@ impl Fetcher {
 
     /// A new mirror begins at the source's start.
     async fn begin_at(&self, start: Offset) -> Result<(), CopyStatus> {
-        let (stream, stream_id) = (self.stream.agreed.name.clone(), self.stream.agreed.id);
+        let stream = self.stream.agreed.name.clone();
+        let stream_id = self.stream.agreed.id;
         if start == Offset::ZERO {
-            return self.update_progress(|feed| feed.has_begun = true).await;
+            return self.update_progress(|progress| progress.has_begun = true).await;
         }
         let partition = PartitionName { stream, stream_id, partition: self.assignment.partition };
         Ok(self.links.local().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
     }
 
+    /// Fills the offsets that the source has lost, so that later messages keep their offsets.
     async fn skip_lost(&self, led: &LedPartition, lost: Range<Offset>) -> Result<(), CopyStatus> {
         self.record_missed(&lost).await?;
         let time = mark_before(led, lost.start).await?.map_or(0, |mark| mark.time.saturating_add(1));
         self.append_gap(lost, Some(Timestamp::from_nanos(time))).await
     }
 
-    /// The source of a switch says that its end is final only in a new slot.
+    /// Records that the partition is ready for the switch once it has the source's last message.
     async fn check_switch(&self, last: &CopyPiece, generation: u64) -> Result<(), CopyStatus> {
         if last.next < last.end {
             return Ok(());
         }
+
+        // Only a source that this very switch has demoted can promise that no message follows. It reads its role when a
+        // slot opens, so this attempt ends and the next one asks again.
         if last.final_in != Some(generation) {
             return Err(State::Switching.because("the source still takes publishers, or has an open transaction"));
         }
@@ -158,29 +175,35 @@ impl Fetcher {
         own: &[Gap],
         stop: CopyStop,
     ) -> Result<(Slot, ReceivedPiece), CopyStatus> {
-        let (partition, theirs) = (self.assignment.partition, gaps::before(&stop.gaps, end));
-        // If this source has had the partition before, the answer is from a server that lags.
-        let has_compared = self.links.partition_state(&self.stream, partition).stored.compared_after
-            == self.stream.stored.source_changes;
-        if has_compared && stop.lacks_partition {
+        let partition = self.assignment.partition;
+        let theirs = gaps::before(&stop.gaps, end);
+        // If this source has had the partition before, the answer is from a server that lags. Believing it would turn
+        // all messages here into strays.
+        if stop.lacks_partition && self.links.partition_state(&self.stream, partition).has_compared(&self.stream) {
             return Err(stop.into());
         }
-        let fork = if stop.lacks_partition { Some(Offset::ZERO) } else { gaps::fork(own, &theirs, end) };
-        let parted = fork.unwrap_or(end)..end;
-        let strays = gaps::strays(own, &parted);
-        let noted = self.links.update_partition_state(&self.stream, partition, |notes| {
-            notes.stored.compared_after = self.stream.stored.source_changes;
+
+        let source_gaps = if stop.lacks_partition { None } else { Some(&theirs[..]) };
+        let Divergence { parted, strays, is_within_gap } = Divergence::of(own, source_gaps, end);
+        // The strays are saved even if the copy cannot go on, because `links reset` keeps only listed ones.
+        let saving = self.links.update_partition_state(&self.stream, partition, |state| {
+            state.stored.compared_after = self.stream.stored.source_changes;
             let parted = Some(span(partition, &parted));
-            if !strays.is_empty() && std::mem::replace(&mut notes.stored.parted, parted) != parted {
-                notes.keep_strays_in_gaps();
-                notes.stored.strays.extend(strays.iter().map(|it| span(partition, it)));
+            // Each attempt finds the same range. Listing it again would bring back strays that were published.
+            if !strays.is_empty() && state.stored.parted != parted {
+                state.stored.parted = parted;
+                state.keep_strays_in_gaps();
+                state.stored.strays.extend(strays.iter().map(|it| span(partition, it)));
             }
         });
-        noted.await?;
+        saving.await?;
+
+        // The gaps agree, so no takeover explains why the logs differ.
         if parted.is_empty() {
             return Err(stop.into());
         }
-        if !gaps::covers(&theirs, &parted) {
+        // The source may have other messages at these offsets, and this mirror would never get them.
+        if !is_within_gap {
             return Err(State::Parted.because(format_args!(
                 "partition {partition} has strays outside of the offsets that the takeover has skipped"
             )));
@@ -189,7 +212,10 @@ impl Fetcher {
             return Err(State::Parted
                 .because(format_args!("the strays of partition {partition} would stay as values of their keys")));
         }
-        let (mark, gaps) = (self.mark_for_source(led, parted.start).await?, Some(Gaps { gaps: theirs }));
+
+        // The logs must still agree just before the fork.
+        let mark = self.mark_for_source(led, parted.start).await?;
+        let gaps = Some(Gaps { gaps: theirs });
         Ok(self.open(CopyWant { mark, gaps, from_start: false, ..self.want(end) }).await?)
     }
 

@@ -3,65 +3,84 @@
 use std::convert::Infallible;
 
 use liftbridge_broker::LedPartition;
-use liftbridge_proto::v1::Gap;
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_proto::v1::{Gap, StoredTakeover};
+use liftbridge_types::Offset;
 
 use super::{Fetcher, stable_end};
+use crate::facts::takeover_text;
 use crate::local_log::mark_before;
-use crate::state::{CopyStatus, State, format_time};
+use crate::state::{CopyStatus, State};
+use crate::stored::PartitionState;
 
 impl Fetcher {
+    /// Commits the gap, and records that the partition is ready. A later leader can go on after any step.
     pub(super) async fn take_over(
         &self,
         led: &LedPartition,
         generation: u64,
         skipped: u64,
     ) -> Result<Infallible, CopyStatus> {
-        let (partition, end) = (self.assignment.partition, stable_end(led).await?);
-        let notes = self.links.partition_state(&self.stream, partition);
-        let is_noted = notes.stored.gap_of == generation;
-        let noted = notes.gaps.last().filter(|_| is_noted).copied();
-        if notes.stored.ready_in != generation && noted.is_none_or(|gap| end.get() < gap.end) {
-            let known_end = Offset::new(self.progress().source_end).max(self.stats.lock().source_end).max(end);
-            let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
-            let gap = noted.unwrap_or(Gap {
-                start: end.get(),
-                end: gap_end.get(),
-                time: self.links.local().now().as_nanos(),
-            });
-            let copied = match mark_before(led, end).await? {
-                Some(mark) => {
-                    format!("copied up to {} at {}", mark.offset, format_time(Timestamp::from_nanos(mark.time)))
-                }
-                None => format!("copied all before {end}"),
+        let partition = self.assignment.partition;
+        let end = stable_end(led).await?;
+        let state = self.links.partition_state(&self.stream, partition);
+        let saved_gap = if state.stored.gap_of == generation { state.gaps.last().copied() } else { None };
+        if state.stored.ready_in != generation {
+            // The gap is saved before it is appended. So a later leader finishes the same gap, and adds no second one.
+            let gap = match saved_gap {
+                Some(gap) => gap,
+                None => self.save_new_gap(led, end, generation, skipped).await?,
             };
-            let found = format!(
-                "{copied}; the source had {} more then; new messages begin at {}",
-                known_end.since(end),
-                gap.end
-            );
-            // The note comes first. So a later leader finishes the same gap.
-            let noting = self.links.update_partition_state(&self.stream, partition, |notes| {
-                if std::mem::replace(&mut notes.stored.gap_of, generation) != generation {
-                    // A gap is noted before it is copied.
-                    notes.gaps.retain(|known| known.end <= end.get());
-                    notes.keep_strays_in_gaps();
-                    // An empty one, too: it tells the former source where its strays begin.
-                    notes.gaps.push(gap);
-                    notes.stored.taken_over.clone_from(&found);
-                }
-            });
-            noting.await?;
-            let last = self.links.partition_state(&self.stream, partition).gaps.pop().unwrap_or(gap);
-            self.append_gap(end..Offset::new(last.end), None).await?;
+            self.append_gap(end..Offset::new(gap.end), None).await?;
         }
-        let ready = self.links.update_partition_state(&self.stream, partition, |notes| {
-            notes.stored.ready_in = generation;
-            // It says nothing about a later source.
-            notes.stored.feeds.iter_mut().for_each(|feed| feed.source_end = 0);
-        });
-        ready.await?;
+
+        let set_ready = |state: &mut PartitionState| {
+            state.stored.ready_in = generation;
+            // The end of this source says nothing about a later one.
+            for progress in &mut state.stored.feeds {
+                progress.source_end = 0;
+            }
+        };
+        self.links.update_partition_state(&self.stream, partition, set_ready).await?;
         self.stats.lock().on_stopped(State::TakingOver.because(""), self.links.local().now());
+        // The supervisor ends this task when the controller has promoted the stream.
         std::future::pending().await
+    }
+
+    /// Chooses the gap behind `end`. Returns the one that the metadata has afterwards.
+    async fn save_new_gap(
+        &self,
+        led: &LedPartition,
+        end: Offset,
+        generation: u64,
+        skipped: u64,
+    ) -> Result<Gap, CopyStatus> {
+        // The skipped offsets count from the source's last known end, because this mirror may be far behind that.
+        let known_end = Offset::new(self.progress().source_end).max(self.stats.lock().source_end).max(end);
+        let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
+        let gap = Gap { start: end.get(), end: gap_end.get(), time: self.links.local().now().as_nanos() };
+        let figures = StoredTakeover {
+            copied_end: end.get(),
+            last_time: mark_before(led, end).await?.map(|mark| mark.time),
+            missing: known_end.since(end),
+            next_offset: gap.end,
+        };
+
+        let save = |state: &mut PartitionState| {
+            // An earlier leader's gap may have been committed meanwhile.
+            if state.stored.gap_of == generation {
+                return;
+            }
+            state.stored.gap_of = generation;
+            // A mirror saves the source's gaps before it copies them. Those that it has not copied are not in this log.
+            state.gaps.retain(|known| known.end <= end.get());
+            state.keep_strays_in_gaps();
+            // An empty gap is saved too: it tells the former source where its strays begin.
+            state.gaps.push(gap);
+            state.stored.taken_over = takeover_text(figures);
+            state.stored.takeover = Some(figures);
+        };
+        let partition = self.assignment.partition;
+        self.links.update_partition_state(&self.stream, partition, save).await?;
+        Ok(self.links.partition_state(&self.stream, partition).gaps.pop().unwrap_or(gap))
     }
 }

@@ -135,7 +135,8 @@ mod tests {
                 .prop_flat_map(|all| (Just(all.clone()), Just(all).prop_shuffle()))
         ) {
             let table = |records: Vec<(u8, i64, i64)>| {
-                let (mut index, mut last) = (KeyIndex::default(), HashMap::new());
+                let mut index = KeyIndex::default();
+                let mut last = HashMap::new();
                 for (key, time, cluster) in records {
                     let version = Version::new(Timestamp::from_nanos(time), producer_of(cluster, 0, 0));
                     if index.winner_over(&[key], version).is_none() {

@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn bytes_that_are_not_stored_yet_give_no_new_credit() {
-        let (mut credit, now) = (Credit::default(), Duration::ZERO);
+        let mut credit = Credit::default();
+        let now = Duration::ZERO;
         assert_eq!(credit.grant(now, WIDE), Some(WINDOW_BYTES_MIN));
         assert!(credit.on_received(WINDOW_BYTES_MIN, now));
         credit.hold(WINDOW_BYTES_MIN);

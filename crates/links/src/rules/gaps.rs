@@ -21,8 +21,29 @@ pub(crate) fn fork(one: &[Gap], other: &[Gap], end: Offset) -> Option<Offset> {
     unshared.map(|gap| Offset::new(gap.start)).min().filter(|start| *start < end)
 }
 
+/// How a log differs from that of its new source.
+pub(crate) struct Divergence {
+    /// The offsets from the fork to the end of this log.
+    pub(crate) parted: Range<Offset>,
+    pub(crate) strays: Vec<Range<Offset>>,
+    /// Whether the source has skipped all of `parted`. Otherwise some offset may mean two messages.
+    pub(crate) is_within_gap: bool,
+}
+
+impl Divergence {
+    /// `theirs` is `None` if the source lacks the partition. Then all messages here are strays.
+    pub(crate) fn of(own: &[Gap], theirs: Option<&[Gap]>, end: Offset) -> Self {
+        let start = match theirs {
+            Some(theirs) => fork(own, theirs, end).unwrap_or(end),
+            None => Offset::ZERO,
+        };
+        let parted = start..end;
+        Self { strays: strays(own, &parted), is_within_gap: theirs.is_some_and(|gaps| covers(gaps, &parted)), parted }
+    }
+}
+
 /// The parts of `parted` that may have messages. Strays in the log's own gaps were listed before.
-pub(crate) fn strays(own: &[Gap], parted: &Range<Offset>) -> Vec<Range<Offset>> {
+fn strays(own: &[Gap], parted: &Range<Offset>) -> Vec<Range<Offset>> {
     let gaps = own.iter().map(offsets).filter(|gap| parted.contains(&gap.start));
     let starts = [parted.start].into_iter().chain(gaps.clone().map(|gap| gap.end));
     let ends = gaps.map(|gap| gap.start).chain([parted.end]);
@@ -40,9 +61,9 @@ mod tests {
 
     /// The strays of the first log, and whether it can go on as a mirror of the second.
     fn rejoined(own: &[Gap], end: u64, theirs: &[Gap]) -> Option<(Vec<(u64, u64)>, bool)> {
-        let parted = fork(own, theirs, Offset::new(end))?..Offset::new(end);
-        let strays = strays(own, &parted).into_iter().map(|it| (it.start.get(), it.end.get()));
-        Some((strays.collect(), covers(theirs, &parted)))
+        let Divergence { parted, strays, is_within_gap } = Divergence::of(own, Some(theirs), Offset::new(end));
+        let strays = strays.into_iter().map(|it| (it.start.get(), it.end.get()));
+        (!parted.is_empty()).then(|| (strays.collect(), is_within_gap))
     }
 
     #[test]

@@ -21,7 +21,8 @@ pub(crate) fn checksum(record: &Record) -> u32 {
     u32::try_from(digest.finalize()).unwrap_or_default()
 }
 
-/// Each side compacts by itself. That removes records, and changes the times of their offsets.
+/// Whether two marks of one offset are from the same log. Each cluster compacts by itself, which removes records and
+/// changes the times of their offsets. So in a compacted stream, a missing record proves nothing.
 pub(crate) fn agree(one: &CopyMark, other: &CopyMark, is_compacted: bool) -> bool {
     match one.checksum.zip(other.checksum) {
         Some((own, theirs)) => own == theirs && one.time == other.time,

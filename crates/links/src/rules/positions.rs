@@ -10,11 +10,13 @@ use liftbridge_types::{Offset, group_of_cursor};
 /// Positions by partition.
 pub(crate) type Offsets = BTreeMap<u32, i64>;
 
-/// The source's positions, none beyond what the mirror has. A partition whose log is not known is left out.
+/// The source's positions, none beyond what the mirror has. After a takeover, such a position could skip new messages.
+/// A partition whose log is not known is left out.
 pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Offset>>) -> Offsets {
     let cap = |(&partition, &offset): (&u32, &i64)| {
         let log = log_of(partition)?;
-        let (start, end) = (kafka_offset(log.start), kafka_offset(log.end));
+        let start = kafka_offset(log.start);
+        let end = kafka_offset(log.end);
         let offset = match theirs.kind {
             // A group's cursor is the last message that it has processed. A user's may also be the next one.
             PositionKind::Cursor if offset > end || offset == end && group_of_cursor(&theirs.name).is_some() => end - 1,
@@ -27,10 +29,23 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
     theirs.offsets.iter().filter_map(cap).collect()
 }
 
+/// What becomes of the positions that a group has committed in this cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnPositions {
+    /// The group works here by itself.
+    Keep,
+    /// This is a former source, and the group may have moved to the new one.
+    FollowMovedGroup,
+}
+
 /// The terms on which a group here gets the source's positions. `None` if it keeps its own, because the source's could
 /// make it skip messages. In a former source, a group follows once it has committed in the new one.
-pub(crate) fn copy_mode(theirs: &Positions, own: Option<&Positions>, may_have_moved: bool) -> Option<PositionCopy> {
-    let replaces_own = may_have_moved && theirs.is_own;
+pub(crate) fn copy_mode(
+    theirs: &Positions,
+    own: Option<&Positions>,
+    own_positions: OwnPositions,
+) -> Option<PositionCopy> {
+    let replaces_own = own_positions == OwnPositions::FollowMovedGroup && theirs.is_own;
     (replaces_own || own.is_none_or(|own| !own.is_own)).then_some(PositionCopy { replaces_own })
 }
 
@@ -65,18 +80,22 @@ mod tests {
     fn a_group_that_works_in_the_mirror_is_left_alone() {
         let copy = at(PositionKind::Kafka, "a", 5);
         let own = Positions { is_own: true, ..copy.clone() };
-        let replaces = |theirs, here, was_source| copy_mode(theirs, here, was_source).map(|it| it.replaces_own);
+        let replaces = |theirs, here, rule| copy_mode(theirs, here, rule).map(|it| it.replaces_own);
         assert_eq!(
-            [None, Some(&copy), Some(&own)].map(|here| replaces(&own, here, false)),
+            [None, Some(&copy), Some(&own)].map(|here| replaces(&own, here, OwnPositions::Keep)),
             [Some(false), Some(false), None]
         );
-        assert_eq!([&own, &copy].map(|theirs| replaces(theirs, Some(&own), true)), [Some(true), None]);
+        assert_eq!(
+            [&own, &copy].map(|theirs| replaces(theirs, Some(&own), OwnPositions::FollowMovedGroup)),
+            [Some(true), None]
+        );
     }
 
     #[test]
     fn only_what_differs_is_stored() {
         let own = at(PositionKind::Kafka, "a", 5);
-        let (more, with_text) = ([(0, 5), (1, 7)].into(), [(0, "time".to_owned())].into());
+        let more = [(0, 5), (1, 7)].into();
+        let with_text = [(0, "time".to_owned())].into();
         let stored = |wanted| changed(wanted, Some(&own)).map(|it| Vec::from_iter(it.offsets.into_keys()));
         assert_eq!(stored(own.clone()), None);
         assert_eq!(stored(Positions { offsets: more, ..own.clone() }), Some(vec![1]));

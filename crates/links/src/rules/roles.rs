@@ -1,8 +1,29 @@
-//! Which cluster takes the publishers of a stream. Each change raises the stream's generation, and a request holds only
-//! with a higher one. So a late request does nothing.
+//! Which cluster may write to a stream. A stream takes publishers while its `mirrored` is `None`. The clusters share no
+//! consensus, and their requests can be lost, late or repeated. So each handover raises the stream's generation, and a
+//! cluster lets itself be demoted only by a generation above its own.
+//!
+//! **A switch** never leaves two writers, and loses nothing.
+//! 1. The mirror records the switch with [`begin`], and stays read-only.
+//! 2. Its controller sends a [`request`], and the source becomes a mirror in [`demote`]. Now neither cluster writes.
+//! 3. Each fetcher copies up to the source's final end, and records that its partition is ready.
+//! 4. The controller copies the last positions, and calls [`promote`].
+//!
+//! If the source refuses or the deadline passes, the mirror first records under a new generation that it gives up. That
+//! rules step 4 out. Only then does it ask the source to [`reopen`].
+//!
+//! **A takeover** does not wait for the source, so both clusters may write for a while.
+//! 1. The mirror records the takeover with [`begin`].
+//! 2. Each fetcher appends a gap over the offsets that the source may have used, and records that it is ready.
+//! 3. The controller calls [`promote`], which remembers the former source as the competing source (`rival`).
+//! 4. It repeats its [`request`] until that cluster answers. If that refuses, the state is `two-writers`.
+//!
+//! **A rejoin** is an operator's decision that this cluster gives way: see [`may_follow`] and [`become_mirror`].
+//!
+//! `failover` begins each of them, `controller::handovers` drives them, and `rules::gaps` finds the strays afterwards.
 
 use std::collections::BTreeSet;
 
+use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{DemoteRequest, SourceStream, StoredSource, StoredStream};
 use liftbridge_types::NAME_BYTES_MAX;
@@ -15,110 +36,175 @@ const GENERATION_MAX: u64 = u64::MAX / 2;
 const GROUP_BYTES_MAX: usize = 2048;
 
 /// Checks what any user with `AlterStream` can send, before the metadata stores it.
-fn check_bounds(asked: &DemoteRequest) -> Result<(), String> {
+fn check_bounds(asked: &DemoteRequest) -> Result<(), LinkError> {
     let names_fit = asked.cluster_id.len().max(asked.callers_stream.len()) <= NAME_BYTES_MAX;
     let groups_fit =
         asked.own_groups.len() <= OWN_GROUPS_MAX && asked.own_groups.iter().all(|it| it.len() <= GROUP_BYTES_MAX);
     if names_fit && groups_fit && asked.generation <= GENERATION_MAX {
         return Ok(());
     }
-    Err(format!(
-        "a request has names of up to {NAME_BYTES_MAX} bytes, {OWN_GROUPS_MAX} groups of up to {GROUP_BYTES_MAX} bytes, \
-         and a generation of up to {GENERATION_MAX}"
-    ))
+    Err(LinkRefusal::Invalid.because(format_args!(
+        "a request has names of up to {NAME_BYTES_MAX} bytes, {OWN_GROUPS_MAX} groups of up to {GROUP_BYTES_MAX} \
+         bytes, and a generation of up to {GENERATION_MAX}"
+    )))
 }
 
-/// Changes a stream as another cluster asks. `is_linked` says whether this cluster has a link to that one.
-pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, is_linked: bool) -> Result<(), String> {
+/// Whether this cluster has a link to the one that asks it to become a mirror.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkToCaller {
+    Present,
+    Missing,
+}
+
+/// Makes a stream a mirror of the cluster that asks, or opens it again if that has given its switch up.
+pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, link: LinkToCaller) -> Result<(), LinkError> {
     check_bounds(asked)?;
-    let mirrors_caller = own.mirrored.as_ref().is_some_and(|source| source.cluster_id == asked.cluster_id);
-    let is_newer = asked.generation > own.generation;
+    // A new stream of the same name has other messages, of which the caller has no copy.
     if own.identity != asked.identity {
-        return Err("the stream was created again there".to_owned());
+        return Err(LinkRefusal::Recreated.because("the stream was created again there"));
     }
     if asked.opens {
-        let was_demoted = mirrors_caller && own.demoted_in.is_some_and(|switch| switch + 1 == asked.generation);
-        // A source notes the generation too, in case the request that demotes it is still on its way.
-        if was_demoted || own.mirrored.is_none() {
-            own.generation = own.generation.max(asked.generation);
-            (own.mirrored, own.handover, own.demoted_in) = (None, None, None);
-        }
+        reopen(own, asked);
         return Ok(());
     }
-    if !is_newer {
-        let reason = format!("the stream has had another switch or takeover there (generation {})", own.generation);
-        let is_repeated = mirrors_caller && (!asked.needs_link || own.demoted_in == Some(asked.generation));
-        return is_repeated.then_some(()).ok_or(reason);
+
+    let is_switch = asked.needs_link;
+    if asked.generation <= own.generation {
+        // The caller repeats a request whose answer was lost. For a switch it must be the very one that has demoted
+        // this stream: in any other, this cluster may be about to write.
+        if mirrors_caller(own, asked) && (!is_switch || own.demoted_in == Some(asked.generation)) {
+            return Ok(());
+        }
+        return Err(LinkRefusal::OldGeneration.because(format_args!(
+            "the stream has had another switch or takeover there (generation {})",
+            own.generation
+        )));
     }
+    // A merge appends at offsets of its own, and a mirror must have those of its source.
     if !own.merged.is_empty() {
-        return Err("the stream has a merge there, so it cannot become a mirror".to_owned());
+        return Err(LinkRefusal::HasMerge.because("the stream has a merge there, so it cannot become a mirror"));
     }
-    if asked.needs_link && (!is_linked || own.mirrored.is_some()) {
-        return Err(match is_linked {
-            true => "the stream is a mirror there, too".to_owned(),
-            false => "a switch needs a link in each direction: run `links add` there".to_owned(),
-        });
+    // Without a link, this cluster would get no new messages. A takeover is obeyed even so, because its caller writes
+    // already.
+    if is_switch && link == LinkToCaller::Missing {
+        return Err(LinkRefusal::NoLink.because("a switch needs a link in each direction: run `links add` there"));
     }
-    if let Some(former) = own.mirrored.clone().filter(|_| !mirrors_caller) {
-        (own.rival, own.rival_in) = (Some(former), asked.generation);
+    // Only the writer can hand its role over. The source of a mirror would go on writing.
+    if is_switch && own.mirrored.is_some() {
+        return Err(LinkRefusal::SourceIsMirror.because("the stream is a mirror there, too"));
+    }
+
+    // In a chain, each mirror passes a takeover on to its former source, until it reaches the writer.
+    if own.mirrored.is_some() && !mirrors_caller(own, asked) {
+        own.rival = own.mirrored.clone();
+        own.rival_in = asked.generation;
     }
     become_mirror(own, &asked.cluster_id, &asked.callers_stream, asked.generation);
-    own.demoted_in = asked.needs_link.then_some(asked.generation);
+    if is_switch {
+        own.demoted_in = Some(asked.generation);
+    }
     own.own_groups.clone_from(&asked.own_groups);
     Ok(())
 }
 
-/// Whether an operator may make a stream the mirror of this copy in another cluster.
-pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: &str) -> bool {
-    // A restored copy has no generation.
-    let is_later = other.generation >= own.generation.max(1);
-    let may = match &own.mirrored {
-        // A writer can give way to a takeover that its former source has not agreed to, whatever its generation.
-        None => is_later || !other.rival_cluster.is_empty(),
-        // If this cluster has refused that takeover, following it would end the only warning about two writers.
-        Some(_) => is_later && (other.rival_cluster != own_cluster || other.generation > own.generation),
-    };
-    may && other.source_cluster.is_empty()
+fn mirrors_caller(own: &StoredStream, asked: &DemoteRequest) -> bool {
+    own.mirrored.as_ref().is_some_and(|source| source.cluster_id == asked.cluster_id)
 }
 
+/// Lets a source take publishers again after the caller has given its switch up.
+fn reopen(own: &mut StoredStream, asked: &DemoteRequest) {
+    // Giving up has the generation right after that of its switch. A stream that is a mirror for any other reason stays
+    // one: it may lack messages, and another cluster may write.
+    let was_demoted = mirrors_caller(own, asked) && own.demoted_in.is_some_and(|switch| switch + 1 == asked.generation);
+    // A stream that is still writable takes the generation too, in case the request that demotes it is on its way.
+    if was_demoted || own.mirrored.is_none() {
+        own.generation = own.generation.max(asked.generation);
+        own.mirrored = None;
+        own.handover = None;
+        own.demoted_in = None;
+    }
+}
+
+/// Whether an operator may make a stream the mirror of this copy in another cluster.
+pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: &str) -> bool {
+    // Only a writer is followed. A mirror may copy from this cluster, and then no cluster would write.
+    if !other.source_cluster.is_empty() {
+        return false;
+    }
+
+    // A restored copy is writable and has the same identity. But it has never taken over, so its generation is 0.
+    let is_later = other.generation >= own.generation.max(1);
+    if own.mirrored.is_none() {
+        // Of two writers, the operator chooses which gives way. So an unconfirmed takeover counts with any generation.
+        let has_unconfirmed_takeover = !other.rival_cluster.is_empty();
+        return is_later || has_unconfirmed_takeover;
+    }
+
+    // If this mirror has refused that takeover, following it would end the only warning about two writers.
+    let has_refused_takeover = other.rival_cluster == own_cluster && other.generation <= own.generation;
+    is_later && !has_refused_takeover
+}
+
+/// Makes a stream a read-only copy of `stream` in that cluster. Its own handover ends, so it is not promoted later.
 pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &str, generation: u64) {
     own.was_source |= own.mirrored.is_none();
     let options = own.mirrored.as_ref().and_then(|before| before.options.clone());
-    let (cluster_id, stream, identity) = (cluster_id.to_owned(), stream.to_owned(), own.identity);
+    let cluster_id = cluster_id.to_owned();
+    let stream = stream.to_owned();
+    let identity = own.identity;
+
+    // This cluster must not go on trying to demote the one that it follows.
     own.rival.take_if(|rival| rival.cluster_id == cluster_id);
     set_source(own, StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });
-    (own.generation, own.demoted_in, own.handover) = (generation, None, None);
+    own.generation = generation;
+    own.demoted_in = None;
+    own.handover = None;
 }
 
-/// A stream that has messages gets a source only here, so that it looks for its strays.
+/// Gives a source to a stream that may have messages. Counting the change marks its strays as unknown until each
+/// partition has compared its log with the new source.
 pub(crate) fn set_source(own: &mut StoredStream, source: StoredSource) {
-    own.source_changes += u64::from(own.mirrored.as_ref().is_none_or(|before| before.cluster_id != source.cluster_id));
+    if own.mirrored.as_ref().is_none_or(|before| before.cluster_id != source.cluster_id) {
+        own.source_changes += 1;
+    }
     own.mirrored = Some(source);
 }
 
-/// Begins a switch or a takeover, or gives a switch up.
+/// Begins a switch or a takeover, or gives a switch up. The generation is new, so no partition counts as ready.
 pub(crate) fn begin(own: &mut StoredStream, handover: Handover) {
-    own.demoted_in.take_if(|_| matches!(handover, Handover::TakesOver(_)));
-    (own.generation, own.handover) = (own.generation + 1, Some(handover));
+    // Otherwise the end of an earlier switch could reopen the stream while its partitions append their gaps.
+    if matches!(handover, Handover::TakesOver(_)) {
+        own.demoted_in = None;
+    }
+    own.generation += 1;
+    own.handover = Some(handover);
     own.failed_switch.clear();
 }
 
-/// Ends a handover for which all partitions are ready.
-pub(crate) fn open(own: &mut StoredStream) {
-    let (former, handover) = (own.mirrored.take(), own.handover.take());
+/// Makes a mirror writable. All its partitions must be ready for its handover.
+pub(crate) fn promote(own: &mut StoredStream) {
+    let former = own.mirrored.take();
+    let handover = own.handover.take();
+
+    // The former source must not follow the settings that this mirror kept local. A short retention would empty it.
     let kept = former.iter().flat_map(|it| &it.options).flat_map(|it| &it.own_settings);
     own.own_settings = BTreeSet::from_iter(kept.chain(&own.own_settings).cloned()).into_iter().collect();
+
+    // A switch has demoted the source already. After a takeover, that is still to be done.
     if matches!(handover, Some(Handover::TakesOver(_))) {
-        (own.rival, own.rival_in) = (former, own.generation);
+        own.rival = former;
+        own.rival_in = own.generation;
     }
-    (own.was_source, own.demoted_in) = (false, None);
+    own.was_source = false;
+    own.demoted_in = None;
 }
 
-/// The request that a stream sends to its source, or to the rival of its takeover.
+/// The request that a stream sends to its source during a switch, or to its competing source after a takeover.
 pub(crate) fn request(own: &StoredStream, name: &str, to: &StoredSource, cluster_id: String) -> DemoteRequest {
     DemoteRequest {
         stream: to.stream.clone(),
         identity: to.identity,
+        // A takeover keeps its own generation. With a later one, it could overrule a newer takeover there.
         generation: if own.handover.is_some() { own.generation } else { own.rival_in },
         cluster_id,
         callers_stream: name.to_owned(),
@@ -160,13 +246,14 @@ mod tests {
         StoredStream { mirrored, ..StoredStream::default() }
     }
 
-    fn ask(from: &StoredStream, name: &str, to: &mut StoredStream) -> Result<(), String> {
-        demote(to, &request(from, "orders", &StoredSource::default(), name.to_owned()), true)
+    fn ask(from: &StoredStream, name: &str, to: &mut StoredStream) -> Result<(), LinkError> {
+        demote(to, &request(from, "orders", &StoredSource::default(), name.to_owned()), LinkToCaller::Present)
     }
 
     #[test]
     fn a_switch_that_is_given_up_opens_only_the_cluster_that_has_all_messages() {
-        let (mut eu, mut us) = (StoredStream::default(), mirror_of("eu"));
+        let mut eu = StoredStream::default();
+        let mut us = mirror_of("eu");
         begin(&mut us, Handover::SwitchesUntil(0));
         ask(&us, "us", &mut eu).unwrap();
         begin(&mut eu, Handover::SwitchesUntil(0));
@@ -180,9 +267,11 @@ mod tests {
 
     #[test]
     fn a_takeover_at_the_end_of_a_chain_reaches_the_writer() {
-        let (mut first, mut second, mut third) = (StoredStream::default(), mirror_of("first"), mirror_of("second"));
+        let mut first = StoredStream::default();
+        let mut second = mirror_of("first");
+        let mut third = mirror_of("second");
         begin(&mut third, Handover::TakesOver(1));
-        open(&mut third);
+        promote(&mut third);
         ask(&third, "third", &mut second).unwrap();
         assert_eq!(second.rival.as_ref().unwrap().cluster_id, "first");
         ask(&second, "second", &mut first).unwrap();
@@ -192,7 +281,8 @@ mod tests {
     proptest! {
         #[test]
         fn switches_never_leave_two_writers_whatever_is_late_repeated_or_lost(steps in steps()) {
-            let (mut clusters, mut sent) = ([StoredStream::default(), StoredStream::default()], Vec::new());
+            let mut clusters = [StoredStream::default(), StoredStream::default()];
+            let mut sent = Vec::new();
             become_mirror(&mut clusters[1], "0", "orders", 0);
             for step in steps {
                 match step {
@@ -208,13 +298,15 @@ mod tests {
                     }
                     Step::Arrive(back, is_answered) if back < sent.len() => {
                         let (from, then, asked) = &sent[sent.len() - 1 - back];
-                        let holds = demote(&mut clusters[1 - from], asked, true).is_ok();
+                        let holds = demote(&mut clusters[1 - from], asked, LinkToCaller::Present).is_ok();
                         // The controller's command names the version that it has read.
                         if holds && is_answered && clusters[*from] == *then {
                             if asked.opens {
                                 clusters[*from].handover = None;
-                            } else if clusters[1 - from].generation == asked.generation && clusters[1 - from].handover.is_none() {
-                                open(&mut clusters[*from]);
+                            } else if clusters[1 - from].generation == asked.generation
+                                && clusters[1 - from].handover.is_none()
+                            {
+                                promote(&mut clusters[*from]);
                             }
                         }
                     }

@@ -18,7 +18,9 @@ pub(crate) fn changes_to_follow(
 ) -> SettingOverrides {
     // A source must not decide the settings that belong to this cluster, whatever it sends.
     let mut changes = StreamSettings::default().with_overrides(theirs).for_mirror();
-    old_name.inspect(|name| SchemaSettings::keep_subjects(&mut changes.topic_configs, name));
+    if let Some(name) = old_name {
+        SchemaSettings::keep_subjects(&mut changes.topic_configs, name);
+    }
     for (name, _) in own.topic_configs.iter().filter(|(name, _)| TopicConfigs::is_mirrored(name)) {
         if changes.topic_configs.get::<String>(name).is_none() {
             changes.topic_configs.set(name, "");

@@ -10,19 +10,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use liftbridge_auth::{Action, Authorized, Limit};
-use liftbridge_broker::{LedPartition, NotLed, ReadFailure};
+use liftbridge_broker::{LedPartition, NotLed, ReadClient, ReadFailure, ReadOutcome};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
 use liftbridge_pool::Claim;
 use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, MutexGuard, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
 use crate::Links;
-use crate::local_log::{ARCHIVE_TIMEOUT, READ_BYTES_MAX, mark_at, new_reader_id};
+use crate::local_log::{READ_BYTES_MAX, mark_at, new_reader_id};
 use crate::remote::wrong_cluster;
 use crate::rules::{gaps, marks};
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
@@ -55,6 +55,12 @@ struct Sender {
 struct SendState {
     sent_bytes: u64,
     meter: Meter,
+}
+
+/// What a partition holds from its read until the last part is sent. So the parts of two pieces never mix.
+struct Turn<'a> {
+    send_state: MutexGuard<'a, SendState>,
+    memory: Claim,
 }
 
 /// A partition that the caller may read, and has the memory for.
@@ -94,8 +100,10 @@ impl Links {
         let send_state = Mutex::new(SendState { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
         let sender =
             Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), send_state });
-        let (mut tasks, mut slots, mut signs) = (JoinSet::new(), HashMap::new(), interval(HEARTBEAT_INTERVAL));
-        signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tasks = JoinSet::new();
+        let mut slots = HashMap::new();
+        let mut heartbeats = interval(HEARTBEAT_INTERVAL);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 request = requests.try_next() => {
@@ -125,10 +133,12 @@ impl Links {
                     stops.iter().filter_map(|slot| slots.remove(slot)).for_each(|task| task.abort());
                 }
                 Some(ended) = tasks.join_next() => match ended {
-                    Err(failure) if failure.is_panic() => return Err(Status::internal("the copy of a partition has failed")),
+                    Err(failure) if failure.is_panic() => {
+                        return Err(Status::internal("the copy of a partition has failed"));
+                    }
                     ended => drop(ended.map(|slot| slots.remove(&slot))),
                 },
-                _ = signs.tick() => drop(sender.answers.try_send(Ok(CopyPiece::default()))),
+                _ = heartbeats.tick() => drop(sender.answers.try_send(Ok(CopyPiece::default()))),
                 () = sender.answers.closed() => return Ok(()),
             }
         }
@@ -224,6 +234,8 @@ impl Sender {
             if want.is_merge || stream.stored.mirrored.is_some() {
                 return Err(gone().into());
             }
+
+            // The caller has added the partition while it was cut off from this writer. Its messages are strays.
             let stop = State::Parted.because("the source has no such partition").into();
             return Err(CopyStop { lacks_partition: true, ..stop });
         };
@@ -243,10 +255,13 @@ impl Sender {
         }
     }
 
-    /// Holds the caller's log against this one. Returns where the copy goes on.
+    /// Compares the caller's log with this one, and returns where the copy goes on. If they have parted, the caller
+    /// would append to another history than its own.
     async fn compare(&self, want: &CopyWant, stream: &Stream, led: &LedPartition) -> Result<Offset, CopyStop> {
-        let (next, status) = (Offset::new(want.next), led.status());
-        let (partition, applied) = (led.id().1, self.links.local().effective_settings(&stream.agreed.overrides));
+        let next = Offset::new(want.next);
+        let status = led.status();
+        let partition = led.id().1;
+        let applied = self.links.local().effective_settings(&stream.agreed.overrides);
         let gaps = self.links.partition_state(stream, partition).gaps;
         let parted = |detail: String| CopyStop { gaps: gaps.clone(), ..State::Parted.because(detail).into() };
         let differs =
@@ -255,6 +270,8 @@ impl Sender {
         {
             return Err(differs());
         }
+
+        // A writer with a shorter log will use the caller's offsets for other messages. A mirror may only be behind.
         let is_shorter = next > status.log_end && led.has_more(next).await == Err(ReadFailure::OutOfRange);
         if is_shorter && stream.stored.mirrored.is_none() {
             return Err(parted(format!(
@@ -265,6 +282,7 @@ impl Sender {
         if next > led.readable_end() {
             return Err(waiting("the source is behind this cluster").into());
         }
+
         let Some(theirs) = want.mark else { return Ok(next) };
         match mark_at(led, Offset::new(theirs.offset)).await? {
             Some(own) if !marks::agree(&own, &theirs, applied.compact_enabled) => Err(differs()),
@@ -279,17 +297,22 @@ impl Sender {
         led: &LedPartition,
         offsets: std::ops::Range<Offset>,
     ) -> CopyPiece {
-        // In this order: once the partition refuses publishers, only markers can move its end.
+        // A switch promotes the caller when it has reached a final end, so no message may follow that. The role is read
+        // before the end: once the partition refuses publishers, only the markers of transactions can move its end.
         let refuses = stream.stored.mirrored.is_some() && self.links.local().version() >= stream.version;
-        let (status, end) = (led.status(), led.readable_end());
+        let status = led.status();
+        let end = led.readable_end();
+
+        // A stream with a handover of its own may become writable again. Records behind `end` may still be committed.
         let is_final = refuses && stream.stored.handover.is_none() && end == status.log_end && led.is_still_led();
         // The gaps come before their offsets do. So a mirror has always noted those that it has copied.
         let mut gaps = Vec::new();
         if !want.is_merge && (offsets.is_empty() || self.links.has_gap_in(stream, led.id().1, &offsets)) {
             gaps = gaps::before(&self.links.partition_state(stream, led.id().1).gaps, offsets.end);
         }
-        let (start, next, final_in) =
-            (offsets.start.get(), offsets.end.get(), is_final.then_some(stream.stored.generation));
+        let start = offsets.start.get();
+        let next = offsets.end.get();
+        let final_in = is_final.then_some(stream.stored.generation);
         CopyPiece { slot: want.slot, start, next, end: end.get(), final_in, gaps, ..CopyPiece::default() }
     }
 
@@ -304,47 +327,51 @@ impl Sender {
         stream: &Stream,
         led: &LedPartition,
         start: Offset,
-        reader: u64,
+        reader: ReadClient,
     ) -> Result<Offset, CopyStop> {
-        let mut send_state = self.send_state.lock().await;
+        let send_state = self.send_state.lock().await;
         let bytes_max = self.wait_for_credit(&send_state).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
         let mut memory = self.caller.claim_for_deliveries();
         timeout(MEMORY_TIMEOUT, memory.resize(bytes_max)).await.map_err(|_| out_of_memory(&memory))?;
-        let read = match led.read_for_copy(start, bytes_max, reader).await {
-            Ok(read) if read.is_on_its_way => {
-                drop(send_state);
-                drop(memory);
-                let _ = timeout(ARCHIVE_TIMEOUT, led.wait_for_block(start, reader)).await;
-                return led.archive_outage().map(unreadable).map_or(Ok(start), Err);
-            }
-            Ok(read) => read,
+
+        // A read that waits for the archive gives up its turn and its memory, so the other partitions go on.
+        let turn = Turn { send_state, memory };
+        let (read, Turn { mut send_state, mut memory }) = match led.read_for_copy(start, bytes_max, reader, turn).await
+        {
+            Ok(ReadOutcome::Ready(read, turn)) => (read, turn),
+            Ok(ReadOutcome::Waited) => return Ok(start),
             Err(ReadFailure::OutOfRange) => return Ok(start),
             Err(ReadFailure::Damaged(offsets)) => {
                 return self.send_plain(self.piece(want, stream, led, start..offsets.end)).await.map(|()| offsets.end);
             }
             Err(failure) => return Err(unreadable(failure)),
         };
-        let OutgoingBatches { bytes, end, message_count, is_compressed } =
-            OutgoingBatches::of(&read.batches, start, want.is_merge).map_err(unreadable)?;
+        let OutgoingBatches { mut bytes, end, message_count, is_compressed } =
+            OutgoingBatches::of(&read.batches, start, want).map_err(unreadable)?;
         drop(read);
         led.count_delivered(message_count, bytes.len() as u64);
-        let (mut piece, delay) =
-            (self.piece(want, stream, led, start..end), send_state.meter.spend(bytes.len() as u64));
-        let packed =
-            (self.compresses && !is_compressed).then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()).flatten();
-        let packed = packed.filter(|packed| packed.len() < bytes.len());
-        piece.plain_bytes = packed.as_ref().map_or(0, |_| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-        let bytes = packed.unwrap_or(bytes);
+
+        let mut piece = self.piece(want, stream, led, start..end);
+        let delay = send_state.meter.spend(bytes.len() as u64);
+        if self.compresses
+            && !is_compressed
+            && let Ok(packed) = zstd::bulk::compress(&bytes, ZSTD_LEVEL)
+            && packed.len() < bytes.len()
+        {
+            piece.plain_bytes = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+            bytes = packed;
+        }
+
         // One batch can be larger than the read that was asked for.
         memory.force(bytes.capacity());
         let mut rest = Bytes::from_owner(CountedBytes { bytes, _memory: memory });
         loop {
-            let room = self.wait_for_credit(&send_state).await;
+            let credit = self.wait_for_credit(&send_state).await;
             // A task that is stopped here has neither sent nor counted its part.
-            let place = self.answers.reserve().await.map_err(|_| waiting("the caller has left"))?;
-            let batches = rest.split_to(rest.len().min(room).min(PART_BYTES_MAX));
+            let permit = self.answers.reserve().await.map_err(|_| waiting("the caller has left"))?;
+            let batches = rest.split_to(rest.len().min(credit).min(PART_BYTES_MAX));
             send_state.sent_bytes += batches.len() as u64;
-            place.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
+            permit.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
             if rest.is_empty() {
                 drop(rest);
                 futures_util::future::OptionFuture::from(delay).await;
@@ -353,7 +380,7 @@ impl Sender {
         }
     }
 
-    /// Waits for credit.
+    /// Waits until the caller allows more bytes, and returns how many.
     async fn wait_for_credit(&self, send_state: &SendState) -> usize {
         let credit =
             self.credit.subscribe().wait_for(|credit| *credit > send_state.sent_bytes).await.map_or(0, |it| *it);
@@ -372,16 +399,18 @@ struct OutgoingBatches {
 }
 
 impl OutgoingBatches {
-    fn of(batches: &[Batch], start: Offset, is_merge: bool) -> Result<Self, BatchError> {
+    fn of(batches: &[Batch], start: Offset, want: &CopyWant) -> Result<Self, BatchError> {
         let room = batches.iter().map(|batch| batch.bytes().len()).sum();
         let mut all = Self { bytes: Vec::with_capacity(room), end: start, message_count: 0, is_compressed: true };
         for (index, batch) in batches.iter().enumerate() {
             if batch.role() == BatchRole::Lost {
-                all.end = if index == 0 { batch.header().end_offset() } else { all.end };
+                if index == 0 {
+                    all.end = batch.header().end_offset();
+                }
                 break;
             }
             // What a merge has brought makes no second hop. Its header still tells the offsets and times.
-            let batch = if is_merge && batch.is_merged() { batch.emptied() } else { batch.clone() };
+            let batch = if want.is_merge && batch.is_merged() { batch.emptied() } else { batch.clone() };
             let Some(batch) = batch.part(&(start..Offset::MAX))?.map(Batch::into_plain).transpose()? else { continue };
             all.bytes.extend_from_slice(batch.bytes());
             all.is_compressed &= batch.codec() != Codec::None;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, LogView, TimeGoal, TimeSearch, TimedOffset};
@@ -36,6 +37,41 @@ impl ReadBatches {
     }
 }
 
+/// Which records a read returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadContent {
+    /// Those that a consumer with this isolation sees.
+    Visible(Isolation),
+    /// Those that a copy in another cluster needs: the decided ones, even if they have expired. Those delete keys.
+    ForCopy,
+}
+
+/// The request of [`Partition::read_or_wait`].
+#[derive(Clone, Copy, Debug)]
+pub struct WaitingRead<'a> {
+    /// The first offset that is wanted. The client's archived blocks before it are freed.
+    pub start: Offset,
+    /// About the most bytes to return.
+    pub bytes_max: usize,
+    /// The reader for which the archive holds blocks.
+    pub client: ReadClient,
+    /// The user whose memory for reads the batches take.
+    pub owner: Option<&'a Owner>,
+    /// Which records to return.
+    pub content: ReadContent,
+    /// How long to wait for the archive. With zero, the read only starts the download.
+    pub archive_timeout: Duration,
+}
+
+/// The answer of [`Partition::read_or_wait`].
+#[derive(Debug)]
+pub enum ReadOutcome<G> {
+    /// The batches were on the disk or in memory. The caller gets its guards back.
+    Ready(ReadBatches, G),
+    /// They were in the archive, and may have arrived by now. The caller reads again.
+    Waited,
+}
+
 impl Partition {
     /// Batches from the one that has `start` on: at least one if there is any, and up to about `bytes_max` bytes. Does
     /// not wait for new ones, nor for those that have left the disk. The caller reports how far it got with
@@ -48,29 +84,52 @@ impl Partition {
         owner: Option<&Owner>,
         isolation: Isolation,
     ) -> Result<ReadBatches, ReadFailure> {
-        Self::read_once(self.reader_for(client, owner, isolation)?, start, bytes_max, true).await
+        let content = ReadContent::Visible(isolation);
+        Self::read_once(self.reader_for(client, owner, content)?, start, bytes_max, content).await
     }
 
-    /// The same for a copy in another cluster: decided batches, with their expired records. Those delete keys.
-    pub async fn read_for_copy(
+    /// The read of queues and links. It returns the batches, or waits for them if only the archive has them.
+    ///
+    /// `guards` are locks or memory that the caller has taken for the batches. They are dropped before a wait, so
+    /// that a slow archive holds up no other reader.
+    ///
+    /// # Errors
+    /// When the log cannot be read here, or the archive is needed and has an outage.
+    pub async fn read_or_wait<G>(
         self: &Arc<Self>,
-        start: Offset,
-        bytes_max: usize,
-        client: ReadClient,
-        owner: Option<&Owner>,
-    ) -> Result<ReadBatches, ReadFailure> {
-        Self::read_once(self.reader_for(client, owner, Isolation::ReadCommitted)?, start, bytes_max, false).await
+        request: WaitingRead<'_>,
+        guards: G,
+    ) -> Result<ReadOutcome<G>, ReadFailure> {
+        let WaitingRead { start, bytes_max, client, owner, content, archive_timeout } = request;
+        self.pass_blocks(start, client);
+        let read = Self::read_once(self.reader_for(client, owner, content)?, start, bytes_max, content).await?;
+        if !read.is_on_its_way {
+            return Ok(ReadOutcome::Ready(read, guards));
+        }
+
+        drop(guards);
+        if !archive_timeout.is_zero() {
+            let _ = tokio::time::timeout(archive_timeout, self.wait_for_block(start, client)).await;
+        }
+        match self.archive_outage() {
+            Some(outage) => Err(ReadFailure::Archive(outage)),
+            None => Ok(ReadOutcome::Waited),
+        }
     }
 
     fn reader_for(
         self: &Arc<Self>,
         client: ReadClient,
         owner: Option<&Owner>,
-        isolation: Isolation,
+        content: ReadContent,
     ) -> Result<Reader, ReadFailure> {
         let (seen, view) = self.readable()?;
         let mut reader = Reader::new(Arc::clone(self), view, seen.generation, owner.cloned());
-        (reader.client, reader.isolation) = (Some(client), isolation);
+        reader.client = Some(client);
+        reader.isolation = match content {
+            ReadContent::Visible(isolation) => isolation,
+            ReadContent::ForCopy => Isolation::ReadCommitted,
+        };
         Ok(reader)
     }
 
@@ -78,12 +137,13 @@ impl Partition {
         mut reader: Reader,
         start: Offset,
         bytes_max: usize,
-        hides: bool,
+        content: ReadContent,
     ) -> Result<ReadBatches, ReadFailure> {
         let span = start..readable_end(&reader.seen());
         while !span.is_empty() {
             let (batches, share) = match reader.read(span.clone(), Form::Stored { bytes_max }).await? {
-                Read::Chunk(chunk) => chunk.into_stored(hides.then(|| reader.visibility()))?,
+                Read::Chunk(chunk) if content == ReadContent::ForCopy => chunk.into_stored(None)?,
+                Read::Chunk(chunk) => chunk.into_stored(Some(reader.visibility()))?,
                 Read::Removed(_) => return Err(ReadFailure::OutOfRange),
                 Read::OnItsWay => return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() }),
                 Read::Again => continue,
@@ -144,7 +204,9 @@ impl Partition {
             return Ok(cold);
         }
         // Only another leader can replace committed records.
-        let (generation, leadership, end) = (seen.generation, seen.leadership, seen.high_watermark);
+        let generation = seen.generation;
+        let leadership = seen.leadership;
+        let end = seen.high_watermark;
         let notes = {
             let mut noted = self.time_notes.lock();
             noted.take_if(|notes| notes.generation != generation || notes.leadership != leadership);

@@ -65,10 +65,23 @@ fn name_of(site: usize) -> String {
 impl Simulated for Federation {
     fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
-        let (plan, area) = (Plan::roll(seed, &mut dice), WideArea::new(dice.number()));
+        let plan = Plan::roll(seed, &mut dice);
+        let area = WideArea::new(dice.number());
         let sites = (0..plan.sites).map(|index| Site::new(index, &plan, &area, &mut dice)).collect();
-        let (now, published, reports, ledger, taken_over_at, pauses, trace, counts) = Default::default();
-        Self { dice, plan, now, sites, area, published, reports, ledger, taken_over_at, pauses, trace, counts }
+        Self {
+            dice,
+            plan,
+            now: Default::default(),
+            sites,
+            area,
+            published: Default::default(),
+            reports: Default::default(),
+            ledger: Default::default(),
+            taken_over_at: Default::default(),
+            pauses: Default::default(),
+            trace: Default::default(),
+            counts: Default::default(),
+        }
     }
 
     fn found(&mut self) -> Result<(), String> {

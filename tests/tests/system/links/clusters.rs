@@ -19,14 +19,16 @@ async fn linked(own: &Cluster, other: &Cluster) -> Client {
 async fn switches_under_load_and_the_loss_of_both_leaders_lose_nothing_and_repeat_nothing() {
     let options = Options::default();
     let (eu, us) = tokio::join!(Cluster::start(3, &options), Cluster::start(3, &options));
-    let (clients, mut clusters) = ([linked(&eu, &us).await, linked(&us, &eu).await], [eu, us]);
+    let clients = [linked(&eu, &us).await, linked(&us, &eu).await];
+    let mut clusters = [eu, us];
     run(clusters[0].members[0].running(), "streams create orders --replication-factor 3 --duplicate-window 10m").await;
     run(clusters[1].members[1].running(), "links mirror other orders").await;
     until_state(&clients[1], "orders", "copying").await;
     let is_over = Cell::new(false);
     // Each message goes to one cluster after the other, until one takes it.
     let publishing = async {
-        let (mut count, mut writer) = (0, 0);
+        let mut count = 0;
+        let mut writer = 0;
         while !is_over.get() {
             let message = Outgoing::new(count.to_string()).id(count.to_string()).ack(AckPolicy::All);
             match clients[writer].publish_acked("orders", message).await {

@@ -298,5 +298,5 @@ async fn a_taken_name_is_only_a_warning_and_a_deletion_hides_no_missed_messages(
     eu.run("streams delete orders --yes").await;
     us.until_state("orders", "source-gone").await;
     us.until_output("cluster health", "degraded").await;
-    us.until_output("cluster health", "see `links status`: `eu` is source-gone").await;
+    us.until_output("cluster health", "see `links status`: `eu` is missed").await;
 }

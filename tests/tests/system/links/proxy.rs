@@ -26,8 +26,8 @@ pub(super) struct Proxy {
 impl Proxy {
     pub(super) async fn to(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, (route, mut changes)) =
-            (listener.local_addr().unwrap(), watch::channel(Route { target, is_cut: false, bytes_per_second: None }));
+        let address = listener.local_addr().unwrap();
+        let (route, mut changes) = watch::channel(Route { target, is_cut: false, bytes_per_second: None });
         tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
@@ -63,10 +63,11 @@ async fn forward(near: TcpStream, route: Route) -> std::io::Result<()> {
     }
     let far = TcpStream::connect(route.target).await?;
     near.set_nodelay(true).and(far.set_nodelay(true))?;
-    let ((mut asked, mut answers), (mut answered, mut questions)) = (near.into_split(), far.into_split());
+    let (mut asked, mut answers) = near.into_split();
+    let (mut answered, mut questions) = far.into_split();
     let back = async {
-        let (mut buffer, mut ticks) =
-            (vec![0; route.bytes_per_second.map_or(1 << 16, |it| it / 100)], tokio::time::interval(TICK));
+        let mut buffer = vec![0; route.bytes_per_second.map_or(1 << 16, |it| it / 100)];
+        let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while let count @ 1.. = answered.read(&mut buffer).await? {
             answers.write_all(&buffer[..count]).await?;

@@ -14,15 +14,13 @@ pub(super) fn show(rows: &[LinkedStream], output: &mut Output) -> Result<(), Fai
         if rows.is_empty() {
             return "There are no links.".to_owned();
         }
-        let said = rows.iter().flat_map(|row| {
+        let mut lines = vec![table(&COLUMNS, rows.iter().map(cells))];
+        for row in rows {
             let name = if row.stream.is_empty() { &row.link } else { &row.stream };
-            [&row.detail]
-                .into_iter()
-                .chain(&row.notes)
-                .filter(|it| !it.is_empty())
-                .map(move |it| printable(&format!("{name}: {it}")))
-        });
-        Vec::from_iter([table(&COLUMNS, rows.iter().map(cells))].into_iter().chain(said)).join("\n")
+            let remarks = std::iter::once(&row.detail).chain(&row.notes).filter(|it| !it.is_empty());
+            lines.extend(remarks.map(|remark| printable(&format!("{name}: {remark}"))));
+        }
+        lines.join("\n")
     })
 }
 
@@ -58,5 +56,6 @@ fn view(row: &LinkedStream) -> Value {
         "conflicts": row.conflicts,
         "restarts": row.restarts,
         "notes": row.notes,
+        "facts": Vec::from_iter(row.facts.iter().map(super::fact_view)),
     })
 }

@@ -76,7 +76,8 @@ impl Federation {
     }
 
     pub(super) fn publish(&mut self, is_transaction: bool) -> String {
-        let (site, partition) = (self.some_writer(), u32::from(self.dice.percent(50)) % self.plan.partitions);
+        let site = self.some_writer();
+        let partition = u32::from(self.dice.percent(50)) % self.plan.partitions;
         let id = PartitionId::new(partition).expect("it is small");
         let Some(stream) = self.sites[site].stream().cloned() else { return "no stream".to_owned() };
         let leads = |number: &u64| stream.partition(id).is_some_and(|it| it.leader == Some(broker(*number)));
@@ -88,13 +89,13 @@ impl Federation {
         if self.dice.percent(30) {
             parcel.encoding = Encoding::Batch(["none", "lz4"][self.dice.index(2)].parse().expect("a codec"));
         }
-        let (numbers, reports) =
-            (parcel.number()..parcel.number() + u64::from(parcel.count()), Arc::clone(&self.reports));
+        let numbers = parcel.number()..parcel.number() + u64::from(parcel.count());
+        let reports = Arc::clone(&self.reports);
         let told = format!("publish {numbers:?} in site {site}, partition {partition}, {outcome:?}");
         let target = Target { name: stream.name.clone(), key: PartitionKey { stream: stream.id, partition: id } };
         let dialect = [Dialect::Native, Dialect::Kafka2][self.dice.index(2)];
-        let (length, (hold, pause)) =
-            (Duration::from_millis(self.dice.below(4000) >> self.dice.below(6)), oneshot::channel());
+        let length = Duration::from_millis(self.dice.below(4000) >> self.dice.below(6));
+        let (hold, pause) = oneshot::channel();
         self.pauses.extend(is_transaction.then_some((self.now + length, hold)));
         self.sites[site].serve(server, |client| async move {
             let is_acked = match outcome {
@@ -110,25 +111,24 @@ impl Federation {
 
     /// Commits a position in partition 0.
     pub(super) fn commit_position(&mut self) -> String {
-        let (site, kind) =
-            (self.dice.index(self.sites.len()), [PositionKind::Cursor, PositionKind::Kafka][self.dice.index(2)]);
+        let site = self.dice.index(self.sites.len());
+        let kind = [PositionKind::Cursor, PositionKind::Kafka][self.dice.index(2)];
         let Some(offset) =
             self.ledger.history(&self.sites[site], STREAM, 0).messages.keys().nth_back(self.dice.index(3)).copied()
         else {
             return "no message".to_owned();
         };
         let place = (site, self.sites[site].stream().map(|stream| stream.id), kind);
-        let (is_writer, mut reports) = (self.sites[site].is_writer(), self.reports.lock());
+        let is_writer = self.sites[site].is_writer();
+        let mut reports = self.reports.lock();
         if !is_writer && (reports.mirror_commits.contains_key(&place) || self.dice.percent(80)) {
             return "no position".to_owned();
         }
         reports.mirror_commits.extend((!is_writer).then_some((place, None)));
         reports.position_max = reports.position_max.max(offset);
         drop(reports);
-        let (group, reports) = (
-            if is_writer && self.dice.percent(50) { FOLLOWING_GROUP } else { DIVERGING_GROUP },
-            Arc::clone(&self.reports),
-        );
+        let group = if is_writer && self.dice.percent(50) { FOLLOWING_GROUP } else { DIVERGING_GROUP };
+        let reports = Arc::clone(&self.reports);
         self.serve(site, |client| async move {
             if commit(&client, kind, group, offset).await && !is_writer {
                 reports.lock().mirror_commits.insert(place, Some(offset));
@@ -178,13 +178,24 @@ async fn transact(
 }
 
 async fn commit(client: &Client, kind: PositionKind, group: &str, offset: Offset) -> bool {
-    let (group, stream) = (group.to_owned(), STREAM.to_owned());
+    let group = group.to_owned();
+    let stream = STREAM.to_owned();
     if kind == PositionKind::Kafka {
         let moves = vec![KafkaMove { stream, partition: 0, offset: Some(offset) }];
         return client.broker.kafka().move_group(Authorized::internal(MoveKafkaGroup { group, moves })).await.is_ok();
     }
-    let (name, position) = (CursorName { cursor: group, stream, partition: 0 }, offset.get().cast_signed());
-    let (stream, reset, member, connection_id, owner, transaction, copy) = Default::default();
-    let set = SetCursor { name, position, stream, reset, member, connection_id, owner, transaction, copy };
+    let name = CursorName { cursor: group, stream, partition: 0 };
+    let position = offset.get().cast_signed();
+    let set = SetCursor {
+        name,
+        position,
+        stream: None,
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+        transaction: None,
+        copy: None,
+    };
     client.broker.cursors().set_cursor(client.admit(set)).await.is_ok()
 }

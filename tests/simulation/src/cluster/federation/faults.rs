@@ -84,7 +84,8 @@ impl Federation {
 
     /// The servers sleep through most of it.
     fn let_days_pass(&mut self, site: usize) -> Result<String, String> {
-        let (told, days) = (self.cut(site), 1 + self.dice.below(CUT_DAYS_MAX));
+        let told = self.cut(site);
+        let days = 1 + self.dice.below(CUT_DAYS_MAX);
         self.count("cuts of days");
         self.beat(Duration::from_hours(24 * days)).map(|()| format!("{told}, for {days} days"))
     }

@@ -26,7 +26,9 @@ impl Federation {
                 .flat_map(|site| site.servers.values_mut())
                 .for_each(|server| server.clock_off = right);
         }
-        let (end, mut quiet_since, mut helped_at) = (self.now + RECOVERY_TIMEOUT, self.now, self.now);
+        let end = self.now + RECOVERY_TIMEOUT;
+        let mut quiet_since = self.now;
+        let mut helped_at = self.now;
         while self.now < quiet_since + QUIET_PERIOD {
             let sent_bytes = self.area.batch_bytes();
             self.start_all();

@@ -69,7 +69,8 @@ static EMPTY_HISTORY: History = History {
 impl History {
     /// Returns the messages that have become committed.
     fn read(&mut self, leader: &Replica) -> Result<Vec<StoredMessage>, String> {
-        let (mut new, end) = (Vec::new(), leader.high_watermark());
+        let mut new = Vec::new();
+        let end = leader.high_watermark();
         let Some(view) = leader.view().filter(|_| self.end < end) else { return Ok(new) };
         self.unseen.extend(Some(self.end..view.log_start()).filter(|unseen| !unseen.is_empty()));
         let mut reader = view.reader(self.end);
@@ -85,7 +86,8 @@ impl History {
     }
 
     fn decide(&mut self, batch: &Batch, end: Offset) -> Vec<StoredMessage> {
-        let (producer, offsets) = (batch.header().producer.map_or(0, |stamp| stamp.id), self.end..end);
+        let producer = batch.header().producer.map_or(0, |stamp| stamp.id);
+        let offsets = self.end..end;
         let records = batch.records().flatten().filter(|record| offsets.contains(&record.offset));
         let messages = records
             .filter_map(|it| Some(StoredMessage { number: number_of(&it.value)?, offset: it.offset, time: it.time }));
@@ -118,7 +120,8 @@ impl Ledger {
     }
 
     pub(super) fn forget_logs(&mut self) {
-        (self.logs, self.copy_count) = Default::default();
+        self.logs = Default::default();
+        self.copy_count = Default::default();
     }
 
     pub(super) fn counts(&self) -> [(&'static str, u64); 5] {
@@ -181,7 +184,8 @@ impl Federation {
     }
 
     fn observe_partition_states(&mut self, site: usize) {
-        let (mut strays, mut missed) = (Vec::new(), Vec::new());
+        let mut strays = Vec::new();
+        let mut missed = Vec::new();
         for notes in self.sites[site].partition_states() {
             let gap_end = self.ledger.gap_ends.entry(notes.partition).or_default();
             *gap_end = notes.gaps.iter().map(|gap| gap.end).fold(*gap_end, Offset::max);

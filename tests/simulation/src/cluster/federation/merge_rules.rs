@@ -14,7 +14,8 @@ impl Federation {
         if log.numbers.contains(&new.number) {
             return Err("7: it is stored twice".to_owned());
         }
-        let (origin, originals) = (self.message(new.number).site, &self.ledger.originals);
+        let origin = self.message(new.number).site;
+        let originals = &self.ledger.originals;
         match log.messages.values().rfind(|it| self.message(it.number).site == origin) {
             Some(last) if originals[&last.number].offset > originals[&new.number].offset => {
                 Err(format!("7: its own cluster has it before {last:?}"))
@@ -26,8 +27,8 @@ impl Federation {
     pub(super) fn check_merges(&self, rule: &str) -> Result<(), String> {
         for (site, partition) in self.sites.iter().flat_map(|site| (0..self.plan.partitions).map(move |id| (site, id)))
         {
-            let (log, place) =
-                (self.ledger.history(site, STREAM, partition), format!("site {}, partition {partition}", site.index));
+            let log = self.ledger.history(site, STREAM, partition);
+            let place = format!("site {}, partition {partition}", site.index);
             if log.numbers.len() < log.messages.len() {
                 return Err(format!("7: {place} has a message twice"));
             }
@@ -48,7 +49,8 @@ impl Federation {
     }
 
     fn check_arrived(&self, site: &Site, original: StoredMessage, rule: &str) -> Result<(), &'static str> {
-        let (StoredMessage { number, time, .. }, ledger) = (original, &self.ledger);
+        let StoredMessage { number, time, .. } = original;
+        let ledger = &self.ledger;
         let published = self.message(number);
         let [log, at_origin] =
             [site, &self.sites[published.site]].map(|it| ledger.history(it, STREAM, published.partition));
@@ -70,7 +72,8 @@ impl Federation {
     fn check_table(&self, log: &History, partition: u32) -> Result<(), String> {
         let table =
             |log: &History| BTreeMap::from_iter(log.messages.values().map(|it| (key_of_message(it.number), it.number)));
-        let (own, first) = (table(log), table(self.ledger.history(&self.sites[0], STREAM, partition)));
+        let own = table(log);
+        let first = table(self.ledger.history(&self.sites[0], STREAM, partition));
         if own != first {
             return Err(format!("its table is {own:?}, and that of site 0 is {first:?}"));
         }

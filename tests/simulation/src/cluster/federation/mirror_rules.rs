@@ -120,7 +120,8 @@ impl Federation {
     }
 
     fn check_last_positions(&self, mirror: &Site, source: &Site) -> Result<(), String> {
-        let (reports, stored) = (self.reports.lock(), mirror.stored());
+        let reports = self.reports.lock();
+        let stored = mirror.stored();
         for kind in [PositionKind::Cursor, PositionKind::Kafka].into_iter().filter(|_| !self.plan.loses_commits) {
             let find = |site: &Site, name: &str| {
                 let kept = reports.positions.iter().filter(|((of, _), _)| *of == site.index).flat_map(|(_, kept)| kept);
@@ -138,7 +139,8 @@ impl Federation {
                     find(mirror, DIVERGING_GROUP)
                 ));
             }
-            let (own, theirs) = (find(mirror, FOLLOWING_GROUP), find(source, FOLLOWING_GROUP));
+            let own = find(mirror, FOLLOWING_GROUP);
+            let theirs = find(source, FOLLOWING_GROUP);
             let follows = self.plan.failover() == Failover::Switches
                 && !stored.own_groups.iter().any(|it| it.ends_with(FOLLOWING_GROUP));
             if follows && own.is_none_or(|it| !it.is_own) && own.and_then(position_of) != theirs.and_then(position_of) {

@@ -39,7 +39,8 @@ impl Federation {
     }
 
     pub(super) fn command(&mut self, site: usize, name: &str, change: Change) {
-        let (told, reports) = (format!("site {site}: {change:.60?}"), Arc::clone(&self.reports));
+        let told = format!("site {site}: {change:.60?}");
+        let reports = Arc::clone(&self.reports);
         let request = ChangeLinkRequest { name: name.to_owned(), is_trial: false, change: Some(change) };
         self.serve(site, |client| async move {
             let outcome = client.links.change(request).await.map(|answer| answer.lines);
@@ -50,7 +51,8 @@ impl Federation {
 
     /// Repeats a command until it succeeds.
     pub(super) fn retry_command(&mut self, site: usize, name: &str, change: &Change) -> Result<(), String> {
-        let (before, end) = (self.reports.lock().done_count, self.now + SETUP_TIMEOUT);
+        let before = self.reports.lock().done_count;
+        let end = self.now + SETUP_TIMEOUT;
         while self.reports.lock().done_count == before {
             (self.now < end).then_some(()).ok_or_else(|| format!("site {site} refuses {change:?}"))?;
             self.command(site, name, change.clone());

@@ -60,7 +60,8 @@ impl Plan {
             (Kind::Mirror(_), 1) | (Kind::Merge("latest" | "report"), 0 | 1) => Cleaning::Compaction,
             _ => Cleaning::Never,
         };
-        let (sites, partitions) = (2 + dice.index(2), 1 + u32::from(dice.percent(50)));
+        let sites = 2 + dice.index(2);
+        let partitions = 1 + u32::from(dice.percent(50));
         let has_wrong_clock = matches!(kind, Kind::Merge("latest" | "report")) && seed % 30 >= 20;
         Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), has_wrong_clock, loses_commits }
     }

@@ -50,9 +50,11 @@ pub(super) struct PartitionState {
 
 impl Site {
     pub(super) fn new(index: usize, plan: &Plan, area: &Arc<WideArea>, dice: &mut Dice) -> Self {
-        let (count, mut repeating) = (if dice.percent(50) { 1 } else { 3 }, Repeating::of_seed(0));
+        let count = if dice.percent(50) { 1 } else { 3 };
+        let mut repeating = Repeating::of_seed(0);
         // Cuts outlast it, and the position of a merge must outlast them.
-        (repeating.expects_offsets, repeating.limits.expire_after) = (false, Duration::from_secs(10));
+        repeating.expects_offsets = false;
+        repeating.limits.expire_after = Duration::from_secs(10);
         let mut settings = Settings::roll(dice, repeating);
         settings.sync =
             if plan.loses_commits && count == 1 && index == 0 { SyncPolicy::Never } else { SyncPolicy::Commit };
@@ -64,7 +66,8 @@ impl Site {
             config.keys_bytes_max = 300;
         }
         let server = |number| (number, Server { clock_off, ..Server::new(number, dice.number(), settings) });
-        let (servers, gateway) = ((1..=count).map(server).collect(), Gateway { area: Arc::clone(area), site: index });
+        let servers = (1..=count).map(server).collect();
+        let gateway = Gateway { area: Arc::clone(area), site: index };
         Self {
             index,
             servers,
@@ -93,7 +96,10 @@ impl Site {
             let advertised = HostPort { host: name_of(self.index), port: number.try_into().expect("there are few") };
             let linked =
                 Some(Linked { dialer: Arc::new(self.gateway.clone()), advertised, config: self.config.clone() });
-            let (power, settings, time, life) = (server.power.clone(), server.settings, server.time(now), self.lives);
+            let power = server.power.clone();
+            let settings = server.settings;
+            let time = server.time(now);
+            let life = self.lives;
             let beginning =
                 Beginning { number, power, settings, bucket: None, join, holds_level: false, linked, life, time };
             server.process = Some(Process::start(beginning));
@@ -153,7 +159,8 @@ impl Site {
         process.set_time(time);
         act(process);
         if process.applied() > self.applied {
-            (self.applied, self.state) = (process.applied(), process.state());
+            self.applied = process.applied();
+            self.state = process.state();
         }
         for said in process.take_said() {
             match said {

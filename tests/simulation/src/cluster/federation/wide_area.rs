@@ -67,15 +67,14 @@ struct State {
 
 impl WideArea {
     pub(super) fn new(seed: u64) -> Arc<Self> {
-        let (now, routes, flights, connection_count, broken, batch_bytes) = Default::default();
         Arc::new(Self(Mutex::new(State {
-            now,
+            now: Default::default(),
             dice: Dice::new(seed),
-            routes,
-            flights,
-            connection_count,
-            broken,
-            batch_bytes,
+            routes: Default::default(),
+            flights: Default::default(),
+            connection_count: Default::default(),
+            broken: Default::default(),
+            batch_bytes: Default::default(),
         })))
     }
 
@@ -160,7 +159,8 @@ pub(super) struct Gateway {
 impl Dialer for Gateway {
     fn dial(&self, address: &str) -> Arc<dyn SourceServer> {
         let (site, server) = address.trim_start_matches("site-").split_once(':').expect("it is a simulated address");
-        let (site, server) = (site.parse().expect("it is a number"), server.parse().expect("it is a number"));
+        let site = site.parse().expect("it is a number");
+        let server = server.parse().expect("it is a number");
         Arc::new(RemoteServer { near: self.clone(), site, server })
     }
 }
@@ -174,7 +174,7 @@ struct RemoteServer {
 
 fn status_of(error: LinkError) -> Status {
     match error {
-        LinkError::Refused(reason) => Status::failed_precondition(reason),
+        LinkError::Refused(_, text) => Status::failed_precondition(text),
         error => Status::unavailable(error.to_string()),
     }
 }
@@ -196,7 +196,8 @@ impl RemoteServer {
     where
         F: Future<Output = Result<T, LinkError>> + Send + 'static,
     {
-        let ((reply, answer), area) = (oneshot::channel(), Arc::clone(&self.near.area));
+        let (reply, answer) = oneshot::channel();
+        let area = Arc::clone(&self.near.area);
         self.call(|client, mut back| async move {
             let outcome = serve(client).await.map_err(status_of);
             area.send(&mut back, 0, Payload::Data(Box::new(move || drop(reply.send(outcome)))));
@@ -225,9 +226,10 @@ impl SourceServer for RemoteServer {
     }
 
     fn copy(&self, mut requests: BoxStream<'static, CopyRequest>) -> ResponseFuture<PieceStream> {
-        let ((to_source, mut arrived), (to_caller, mut pieces)) =
-            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let (area, far_area) = (Arc::clone(&self.near.area), Arc::clone(&self.near.area));
+        let (to_source, mut arrived) = mpsc::unbounded_channel();
+        let (to_caller, mut pieces) = mpsc::unbounded_channel();
+        let area = Arc::clone(&self.near.area);
+        let far_area = Arc::clone(&self.near.area);
         let mut out = self.call(|Client { links, caller, .. }, mut back| async move {
             let (answers, mut sent) = mpsc::channel(1);
             let copying = links.copy(caller, poll_fn(move |context| arrived.poll_recv(context)), answers);

@@ -1,0 +1,295 @@
+//! What commands and the status tell operators. Each fact gives both the sentence for people and the fields for
+//! programs, so the two cannot differ. Scripts read the kinds and the fields, so those never change.
+
+use std::fmt;
+use std::ops::Range;
+
+use liftbridge_proto::v1::{LinkFact, LinkedStreamStatus, StoredTakeover};
+use liftbridge_types::Timestamp;
+
+use crate::state::format_time;
+
+/// What a command has done, or what a dry run has found.
+pub(crate) enum Outcome<'a> {
+    LinkAdded { link: &'a str, cluster_id: &'a str },
+    Removed { link: &'a str },
+    MergeEnded { stream: &'a str },
+    MirrorWithoutLink { stream: &'a str },
+    MirrorWithoutPattern { stream: &'a str },
+    Linked(LinkedNames<'a>),
+    NothingMatched { link: &'a str },
+    WouldTakeOver { stream: &'a str, status: &'a LinkedStreamStatus },
+    TakeoverBegun { stream: &'a str },
+    SwitchBegun { stream: &'a str },
+    Rejoined(LinkedNames<'a>),
+    Accepted { stream: &'a str, partition: u32, state: &'a str },
+    NewSourceAccepted(LinkedNames<'a>),
+    CompetingSourceDismissed { stream: &'a str, link: &'a str },
+    WouldReset { stream: &'a str, link: &'a str, strays: u64 },
+    Reset { stream: &'a str },
+    Strays { stream: &'a str, partition: u32, offsets: Range<u64>, fate: StrayFate },
+    NoStrays,
+}
+
+/// A stream here, and the stream of another cluster that it copies.
+#[derive(Clone, Copy)]
+pub(crate) struct LinkedNames<'a> {
+    pub(crate) stream: &'a str,
+    pub(crate) link: &'a str,
+    pub(crate) source_stream: &'a str,
+}
+
+/// What has become of some strays.
+#[derive(Clone, Copy)]
+pub(crate) enum StrayFate {
+    Kept,
+    Published,
+    RemovedByRetention,
+}
+
+/// A remark in the status of a stream.
+pub(crate) enum Note<'a> {
+    SwitchGivenUp {
+        reason: &'a str,
+    },
+    TakeoverUnconfirmed {
+        cluster_id: &'a str,
+    },
+    /// Older servers have stored only the text.
+    TakenOver {
+        partition: u32,
+        text: &'a str,
+        figures: Option<StoredTakeover>,
+    },
+    HasStrays {
+        partition: u32,
+        count: u64,
+    },
+    GroupHasCommitted {
+        group: &'a str,
+    },
+    GroupHasMembers {
+        group: &'a str,
+    },
+}
+
+/// Why the copy of a partition needs an operator. Partitions and offsets are those of the source.
+pub(crate) enum Cause<'a> {
+    Missed { partition: u32, offsets: Range<u64> },
+    StoppedAtLoss { offsets: Range<u64> },
+    TooLarge { offset: u64, limit_bytes: u64 },
+    SchemaMismatch { partition: u32, offset: u64, reason: &'a str },
+    ClockAhead { theirs: Timestamp, own: Timestamp },
+    Other { detail: &'a str },
+}
+
+fn fact(kind: &str, text: impl fmt::Display) -> LinkFact {
+    LinkFact { kind: kind.to_owned(), text: text.to_string(), ..LinkFact::default() }
+}
+
+/// `offsets` must not be empty.
+fn with_offsets(offsets: &Range<u64>, fact: LinkFact) -> LinkFact {
+    LinkFact {
+        first_offset: Some(offsets.start),
+        last_offset: Some(offsets.end - 1),
+        count: Some(offsets.end - offsets.start),
+        ..fact
+    }
+}
+
+fn offsets_text(offsets: &Range<u64>) -> String {
+    format!("{} to {}", offsets.start, offsets.end - 1)
+}
+
+impl Outcome<'_> {
+    pub(crate) fn to_fact(&self) -> LinkFact {
+        let of_link = |kind, link: &str| LinkFact { link: link.to_owned(), ..fact(kind, self) };
+        let of_stream = |kind, stream: &str| LinkFact { stream: stream.to_owned(), ..fact(kind, self) };
+        let of_names = |kind, names: LinkedNames<'_>| LinkFact {
+            link: names.link.to_owned(),
+            source_stream: names.source_stream.to_owned(),
+            ..of_stream(kind, names.stream)
+        };
+        match *self {
+            Self::LinkAdded { link, cluster_id } => {
+                LinkFact { cluster_id: cluster_id.to_owned(), ..of_link("link-added", link) }
+            }
+            Self::Removed { link } => of_link("removed", link),
+            Self::MergeEnded { stream } => of_stream("merge-ended", stream),
+            Self::MirrorWithoutLink { stream } => of_stream("mirror-without-link", stream),
+            Self::MirrorWithoutPattern { stream } => of_stream("mirror-without-pattern", stream),
+            Self::Linked(names) => of_names("linked", names),
+            Self::NothingMatched { link } => of_link("nothing-matched", link),
+            Self::WouldTakeOver { stream, status } => LinkFact {
+                state: status.state.clone(),
+                count: Some(status.lag_messages),
+                lag_ms: Some(status.lag_ms),
+                ..of_stream("would-take-over", stream)
+            },
+            Self::TakeoverBegun { stream } => of_stream("takeover-begun", stream),
+            Self::SwitchBegun { stream } => of_stream("switch-begun", stream),
+            Self::Rejoined(names) => of_names("rejoined", names),
+            Self::Accepted { stream, partition, state } => {
+                LinkFact { partition: Some(partition), state: state.to_owned(), ..of_stream("accepted", stream) }
+            }
+            Self::NewSourceAccepted(names) => of_names("new-source-accepted", names),
+            Self::CompetingSourceDismissed { stream, link } => {
+                LinkFact { link: link.to_owned(), ..of_stream("competing-source-dismissed", stream) }
+            }
+            Self::WouldReset { stream, link, strays } => {
+                LinkFact { link: link.to_owned(), count: Some(strays), ..of_stream("would-reset", stream) }
+            }
+            Self::Reset { stream } => of_stream("reset", stream),
+            Self::Strays { stream, partition, ref offsets, fate } => {
+                let kind = match fate {
+                    StrayFate::Kept => "strays",
+                    StrayFate::Published => "strays-published",
+                    StrayFate::RemovedByRetention => "strays-removed",
+                };
+                with_offsets(offsets, LinkFact { partition: Some(partition), ..of_stream(kind, stream) })
+            }
+            Self::NoStrays => fact("no-strays", self),
+        }
+    }
+}
+
+impl fmt::Display for Outcome<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LinkAdded { link, cluster_id } => write!(f, "The link `{link}` leads to the cluster {cluster_id}."),
+            Self::Removed { .. } => f.write_str("Removed."),
+            Self::MergeEnded { stream } => write!(f, "`{stream}` is not merged any more."),
+            Self::MirrorWithoutLink { stream } => {
+                write!(f, "`{stream}` is still a mirror. Open it with `links takeover`, or delete it.")
+            }
+            Self::MirrorWithoutPattern { stream } => {
+                write!(f, "`{stream}` is still a mirror. It copies on until it is deleted.")
+            }
+            Self::Linked(LinkedNames { stream, link, source_stream }) => {
+                write!(f, "{link}/{source_stream} -> {stream}")
+            }
+            Self::NothingMatched { .. } => {
+                f.write_str("The source has no such stream that the link may read. Later ones will be copied.")
+            }
+            Self::WouldTakeOver { stream, status } => write!(
+                f,
+                "{stream}  {}, {} s behind; {} messages are known to be missing, and later ones may be",
+                status.state,
+                status.lag_ms / 1000,
+                status.lag_messages
+            ),
+            Self::TakeoverBegun { stream } => write!(f, "{stream}  is being taken over"),
+            Self::SwitchBegun { stream } => write!(f, "{stream}  is being switched"),
+            Self::Rejoined(LinkedNames { stream, link, source_stream }) => {
+                write!(f, "{stream}  mirrors {link}/{source_stream}")
+            }
+            Self::Accepted { stream, partition, state } => write!(f, "{stream}/{partition}  goes on after `{state}`"),
+            Self::NewSourceAccepted(LinkedNames { stream, link, source_stream }) => {
+                write!(f, "{stream}  goes on with the new {link}/{source_stream}")
+            }
+            Self::CompetingSourceDismissed { stream, link } => write!(f, "{stream}  leaves `{link}` alone"),
+            Self::WouldReset { stream, link, strays } => write!(
+                f,
+                "{stream}  is deleted, and copied anew from `{link}`. {strays} strays go to `{stream}.strays`. Any \
+                 other message that the source lacks is lost"
+            ),
+            Self::Reset { stream } => write!(f, "{stream}  is copied anew"),
+            Self::Strays { stream, partition, offsets, fate } => {
+                let fate = match fate {
+                    StrayFate::Kept => "",
+                    StrayFate::Published => " were published",
+                    StrayFate::RemovedByRetention => " were removed by retention",
+                };
+                write!(f, "{stream}/{partition}  {}{fate}", offsets_text(offsets))
+            }
+            Self::NoStrays => f.write_str("There are no strays."),
+        }
+    }
+}
+
+impl Note<'_> {
+    /// Adds the sentence and the fields to the row of a stream.
+    pub(crate) fn add_to(self, row: &mut LinkedStreamStatus) {
+        let fact = match self {
+            // `links switch` knows by the first words of this text that it has failed.
+            Self::SwitchGivenUp { reason } => {
+                fact("switch-given-up", format_args!("the last switch was given up: {reason}"))
+            }
+            Self::TakeoverUnconfirmed { cluster_id } => LinkFact {
+                cluster_id: cluster_id.to_owned(),
+                ..fact("takeover-unconfirmed", "the former source does not know of the takeover yet")
+            },
+            Self::TakenOver { partition, text, figures } => LinkFact {
+                partition: Some(partition),
+                last_offset: figures.and_then(|it| it.copied_end.checked_sub(1)),
+                time: figures.and_then(|it| it.last_time),
+                count: figures.map(|it| it.missing),
+                next_offset: figures.map(|it| it.next_offset),
+                ..fact("taken-over", format_args!("{}/{partition}  {text}", row.stream))
+            },
+            Self::HasStrays { partition, count } => LinkFact {
+                partition: Some(partition),
+                count: Some(count),
+                ..fact("has-strays", format_args!("partition {partition} has {count} strays: see `links strays`"))
+            },
+            Self::GroupHasCommitted { group } => {
+                let text = format!("`{group}` has committed here, so its position is not copied");
+                LinkFact { group: group.to_owned(), ..fact("group-has-committed", text) }
+            }
+            Self::GroupHasMembers { group } => {
+                let text = format!("`{group}` has members here, so its position is not copied");
+                LinkFact { group: group.to_owned(), ..fact("group-has-members", text) }
+            }
+        };
+        row.notes.push(fact.text.clone());
+        row.facts.push(fact);
+    }
+}
+
+impl Cause<'_> {
+    pub(crate) fn into_fact(self) -> LinkFact {
+        match self {
+            Self::Missed { partition, offsets } => {
+                let text = format!("the source has lost offsets {} of partition {partition}", offsets_text(&offsets));
+                with_offsets(&offsets, LinkFact { partition: Some(partition), ..fact("missed", text) })
+            }
+            Self::StoppedAtLoss { offsets } => {
+                let text = format!("the source has lost offsets {}", offsets_text(&offsets));
+                with_offsets(&offsets, fact("missed", text))
+            }
+            Self::TooLarge { offset, limit_bytes } => {
+                let text = format!(
+                    "message {offset} is above this cluster's limit of {limit_bytes} bytes: raise \
+                     `clustering.replication.max.bytes`"
+                );
+                LinkFact { first_offset: Some(offset), limit_bytes: Some(limit_bytes), ..fact("too-large", text) }
+            }
+            Self::SchemaMismatch { partition, offset, reason } => {
+                let text = format!(
+                    "offset {offset} of the source's partition {partition} fails the schema check here: {reason}. \
+                     Change the check, or repeat `links merge` with all its options and `--ignore-schemas`"
+                );
+                LinkFact { partition: Some(partition), first_offset: Some(offset), ..fact("schema-mismatch", text) }
+            }
+            Self::ClockAhead { theirs, own } => {
+                let text = format!(
+                    "a message of the source has the time {}, and here it is {}",
+                    format_time(theirs),
+                    format_time(own)
+                );
+                LinkFact { time: Some(theirs.as_nanos()), ..fact("clock-ahead", text) }
+            }
+            Self::Other { detail } => fact("stopped", detail),
+        }
+    }
+}
+
+/// The sentence that is stored beside the figures of a takeover.
+pub(crate) fn takeover_text(figures: StoredTakeover) -> String {
+    let StoredTakeover { copied_end, last_time, missing, next_offset } = figures;
+    let copied = match copied_end.checked_sub(1).zip(last_time) {
+        Some((last, time)) => format!("copied up to {last} at {}", format_time(Timestamp::from_nanos(time))),
+        None => format!("copied all before {copied_end}"),
+    };
+    format!("{copied}; the source had {missing} more then; new messages begin at {next_offset}")
+}

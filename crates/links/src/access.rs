@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use liftbridge_access_wire::Wire;
 use liftbridge_auth::{Named, Resource, Rule, Scope, Target};
 use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_client::CallError;
 use liftbridge_proto::v1::{LinkRulesResponse, PositionsRequest, Role};
 
 use crate::Links;
@@ -31,9 +32,12 @@ impl Links {
 
         let access =
             remote.builder(&remote.current_server())?.connect().await.map_err(LinkError::unavailable)?.access();
-        let source_refused = |error| LinkRefusal::SourceRefused.because(error);
-        let rules = access.rules(None, None).await.map_err(source_refused)?.rules;
-        let mut roles = access.roles().await.map_err(source_refused)?;
+        let refusal_of = |error: CallError| {
+            let refusal = if error.retryable() { LinkRefusal::SourceUnreachable } else { LinkRefusal::SourceRefused };
+            refusal.because(error)
+        };
+        let rules = access.rules(None, None).await.map_err(refusal_of)?.rules;
+        let mut roles = access.roles().await.map_err(refusal_of)?;
 
         let linked =
             streams.iter().map(|it| Resource::stream(it.name())).chain(groups.iter().map(|it| Resource::group(it)));

@@ -58,6 +58,10 @@ impl Links {
         self.check_ready()?;
         let ChangeLinkRequest { name, is_trial, change } = request;
         let mode = if is_trial { RunMode::DryRun } else { RunMode::Apply };
+        // Any other change would be carried out, although the client only asks what it would do.
+        if mode == RunMode::DryRun && !matches!(change, Some(Change::Takeover(_) | Change::Reset(_))) {
+            return Err(LinkRefusal::Unsupported.because("only a takeover and a reset have a dry run"));
+        }
         let facts =
             match change.ok_or_else(|| LinkRefusal::Unsupported.because("this server does not know the change"))? {
                 Change::Add(address) => self.add(name, address).await?,

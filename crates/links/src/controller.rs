@@ -62,8 +62,11 @@ impl StatusEntries {
         &mut self.0.entry(stream.to_owned()).or_default().status
     }
 
-    fn add(&mut self, stream: &str, CopyStatus { state, detail, severity, .. }: CopyStatus) {
+    fn add(&mut self, stream: &str, status: CopyStatus) {
         let found = self.0.entry(stream.to_owned()).or_default();
+        found.status.facts.extend(status.operator_fact());
+
+        let CopyStatus { state, detail, severity, .. } = status;
         if found.status.state.is_empty() || State::from_name(&found.status.state) < state {
             found.status.state = state.name().to_owned();
             found.status.detail = detail;

@@ -129,7 +129,8 @@ impl Links {
 
     /// The copy with the highest generation among those that the stream may follow. In a tie, its present source wins.
     async fn latest_writer(&self, stream: &Stream) -> Result<Option<Writer>, LinkError> {
-        // The stream may have another name there, so it is found by its identity. No `*` matches the registry.
+        // The other cluster may have another name for the stream, so all its streams are listed and compared by
+        // identity. The pattern `*` leaves out the schema registry, which is asked for by name.
         let pattern = if stream.name() == SCHEMAS.name { SCHEMAS.name } else { "*" };
         let may_follow = |theirs: &SourceStream| {
             theirs.identity == stream.stored.identity

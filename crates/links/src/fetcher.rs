@@ -222,7 +222,7 @@ impl Fetcher {
         Ok(Round { pieces, _permit })
     }
 
-    /// Waits until a round is stored. The pieces behind it take the credit of the whole call. So a slow round gives up
+    /// Waits until a round is stored. The pieces after it take the credit of the whole call. So a slow round gives up
     /// its slot, and the next attempt asks for them again.
     async fn wait_until_stored(
         &self,
@@ -237,7 +237,9 @@ impl Fetcher {
         let mut storing = pin!(storing);
         loop {
             if let Ok(stored) = timeout(ROUND_TIMEOUT, &mut storing).await {
-                return stored.and_then(|()| slot.ok_or_else(slow));
+                stored?;
+                // The round is stored. If its slot was given up, the error makes the fetcher open a new one.
+                return slot.ok_or_else(slow);
             }
             if slot.take_if(|slot| slot.holds_credit()).is_some() {
                 self.stats.lock().on_stopped(slow(), self.links.local().now());
@@ -326,7 +328,7 @@ fn verified_batches(received: &ReceivedPiece, next: Offset, bytes_max: usize) ->
     }
 }
 
-/// The end of the log, once all of it is committed and decided.
+/// The end of the log, once all of it is committed and no transaction in it is open.
 async fn stable_end(led: &LedPartition) -> Result<Offset, CopyStatus> {
     loop {
         let changed = pin!(led.changed());

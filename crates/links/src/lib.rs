@@ -18,12 +18,32 @@
 //! | rejoin | a stream becomes a mirror of the cluster that has taken it over |
 //! | gap | the offsets that a takeover skips, because the former source may have used them |
 //! | stray | a message of the former source that the mirror lacked at a takeover |
-//! | mark | the offset, time and checksum of one message. Two logs whose marks differ have *parted* |
-//! | want, slot, piece | in a `Copy` call: the request for a partition, its number, and one answer with batches |
+//! | mark | the offset, time and checksum of one message. |
+//! | parted | two logs have different histories from some offset on. Their marks or their gaps show it |
+//! | fork | the offset at which two logs part. A `Divergence` describes what this log has from there on |
+//! | want | the request for one partition in a `Copy` call |
+//! | slot | the number of a want within its call |
+//! | piece | one answer to a want, with batches |
+//! | credit | the bytes that the source may still send in a call. The receiver grants them |
 //! | local write | a record here that has the same key as a merged one |
 //! | incarnation | a merge's run between two partings of its source. Each has its own producer id |
 //!
-//! The protobuf messages call a competing source `rival`, and the progress of a fetcher `StoredFeed`.
+//! The protobuf messages have names of their own:
+//!
+//! | name | meaning |
+//! |---|---|
+//! | `mirrored` | the source of a mirror. `None` in a writable stream |
+//! | `rival` | the competing source |
+//! | `rival_in` | the generation of the takeover that the competing source has not confirmed |
+//! | `demoted_in` | the generation of the switch that has demoted this stream |
+//! | `ready_in` | the generation of the handover for which a partition has done its part |
+//! | `gap_of` | the generation of the takeover that has made a partition's newest gap |
+//! | `needs_link` | the `DemoteRequest` is for a switch |
+//! | `opens` | the `DemoteRequest` gives a switch up, so the source becomes writable again |
+//! | `skips_ids` | the schema registry was taken over, and has yet to skip the ids that its source may have used |
+//! | `stops_at_gap` | the copy stops at offsets that the source has *lost*. This is not the gap of a takeover |
+//! | `objection` | the name of the state that waits for `links accept` |
+//! | `StoredFeed` | the progress of a fetcher |
 //!
 //! # The way of one copied batch
 //!
@@ -87,7 +107,7 @@ const UNPACKED_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// The settings of a server's links.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinksConfig {
-    /// It has a folder for each link that needs certificates or a login.
+    /// The directory with one subdirectory for each link that needs certificates or a login.
     pub directory: Option<PathBuf>,
     /// The most bytes that may be on their way to this server.
     pub bytes_max: u64,

@@ -101,6 +101,18 @@ impl CopyStatus {
         Self { refusal, ..State::Refused.because(detail) }
     }
 
+    /// The fact that the status shows. Each state that needs an operator has one.
+    pub(crate) fn operator_fact(&self) -> Option<LinkFact> {
+        if !self.state.needs_operator() {
+            return None;
+        }
+        let fact = match self.fact.as_deref() {
+            Some(fact) => fact.clone(),
+            None => Cause::Other { detail: &self.detail }.into_fact(),
+        };
+        Some(LinkFact { state: self.state.name().to_owned(), ..fact })
+    }
+
     /// Marks what a user with rights on only that stream can bring about.
     pub(crate) fn caused_by_user(self) -> Self {
         Self { severity: Severity::Warning, ..self }

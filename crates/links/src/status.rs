@@ -27,8 +27,8 @@ const DEGRADING_LAG_MIN: Duration = Duration::from_secs(30);
 
 /// The most notes of one stream.
 const NOTES_MAX: usize = 64;
-/// The most facts of one stream: its notes, and partitions that need an operator.
-const FACTS_MAX: usize = 2 * NOTES_MAX;
+/// The most facts of one stream about states that need an operator.
+const CAUSES_MAX: usize = 64;
 
 /// Rows by link and stream. Each row has the worst state of its parts, and the sums of their counts.
 #[derive(Default)]
@@ -83,8 +83,15 @@ impl StatusTable {
         row.restarts += part.restarts;
         row.notes.append(&mut part.notes);
         row.notes.truncate(NOTES_MAX);
-        row.facts.extend(part.facts.into_iter().map(|fact| LinkFact { stream: row.stream.clone(), ..fact }));
-        row.facts.truncate(FACTS_MAX);
+
+        // Notes have their own limit, so that many stopped partitions cannot push their facts out.
+        let is_note = |fact: &LinkFact| fact.state.is_empty();
+        for fact in part.facts {
+            let limit = if is_note(&fact) { NOTES_MAX } else { CAUSES_MAX };
+            if row.facts.iter().filter(|known| is_note(known) == is_note(&fact)).count() < limit {
+                row.facts.push(LinkFact { stream: row.stream.clone(), ..fact });
+            }
+        }
     }
 
     /// A row of the metadata stands only where no server knows better.
@@ -115,10 +122,9 @@ fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> Linked
     }
 }
 
-fn entry_of(CopyStatus { state, detail, severity, fact, .. }: CopyStatus, mut row: LinkedStreamStatus) -> StatusEntry {
-    if let Some(fact) = fact {
-        row.facts.push(LinkFact { state: state.name().to_owned(), ..*fact });
-    }
+fn entry_of(status: CopyStatus, mut row: LinkedStreamStatus) -> StatusEntry {
+    row.facts.extend(status.operator_fact());
+    let CopyStatus { state, detail, severity, .. } = status;
     StatusEntry { status: LinkedStreamStatus { state: state.name().to_owned(), detail, ..row }, severity }
 }
 

@@ -26,9 +26,11 @@ pub(crate) struct Link {
 /// A stream with what links know of it. Most streams have no entry, and are sources of generation 0.
 #[derive(Clone, Debug)]
 pub(crate) struct Stream {
-    /// The stream as the cluster's metadata has it.
+    /// What the metadata has of every stream, linked or not: its name, partitions and settings.
     pub(crate) agreed: Arc<AgreedStream>,
+    /// The version of `stored`. 0 if the stream has no entry.
     pub(crate) version: u64,
+    /// What links add to the metadata: the stream's sources, its generation and its handover.
     pub(crate) stored: StoredStream,
 }
 

@@ -53,7 +53,7 @@ impl Links {
         let mut fetchers = Fetchers::new();
         let mut controllers = Controllers::new();
         let mut seen = None;
-        let mut takeovers = TakeoverWork::Due;
+        let mut takeovers = TakeoverWork::Pending;
         loop {
             let version = self.local().version();
             let is_controller = self.local().is_controller();
@@ -64,9 +64,9 @@ impl Links {
                 fetchers = self.reconcile_fetchers(fetchers, &links);
                 let controlled = if is_controller { &links[..] } else { &[] };
                 controllers = self.reconcile_controllers(controllers, controlled);
-                takeovers = TakeoverWork::Due;
+                takeovers = TakeoverWork::Pending;
             }
-            if is_controller && takeovers == TakeoverWork::Due {
+            if is_controller && takeovers == TakeoverWork::Pending {
                 takeovers = self.finish_takeovers().await;
             }
 

@@ -112,7 +112,7 @@ refusals! {
     WrongCluster = "wrong-cluster",
     /// The link's certificates or its login cannot be read or used.
     BadLinkFiles = "bad-link-files",
-    /// The source does not answer at the address that is being added.
+    /// The source does not answer at the address that is being added, or cannot list its rules now.
     SourceUnreachable = "source-unreachable",
     /// The source refuses the link's login, or the link lacks a right there.
     SourceRefused = "source-refused",

@@ -96,7 +96,7 @@ impl Links {
             );
         }
 
-        // Only a switch or a rejoin demotes a writer, because those check that another cluster writes.
+        // Only a switch, a takeover or a rejoin demotes a writer, because then another cluster takes its role.
         if own.stored.mirrored.is_none()
             && (own.version > 0 || matched.stream.source_cluster == self.broker.cluster_id())
         {

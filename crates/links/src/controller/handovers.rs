@@ -2,6 +2,7 @@
 //! demoted before this cluster opens, and this cluster has given up for good before the source opens again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use liftbridge_broker::{LinkError, PositionCopy, PositionKind};
 use liftbridge_commitlog::kafka_offset;
@@ -19,7 +20,8 @@ use crate::stored::Stream;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TakeoverWork {
     Done,
-    Due,
+    /// A takeover may have a step left, for example because one has failed.
+    Pending,
 }
 
 impl Links {
@@ -38,49 +40,73 @@ impl Links {
         let mut work = TakeoverWork::Done;
         for stream in self.linked_streams() {
             if self.finish_takeover(&stream).await.is_err() {
-                work = TakeoverWork::Due;
+                work = TakeoverWork::Pending;
             }
         }
         work
     }
 
+    /// Does one step in each call: first the promotion, and then, for the schema registry, the skipping of ids.
     async fn finish_takeover(&self, stream: &Stream) -> Result<(), LinkError> {
         // A partition without its gap would give new messages the offsets that the former source has used.
         if matches!(stream.stored.handover, Some(Handover::TakesOver(_))) && self.is_ready(stream) {
             // If this fails, a group only shows the gap as lag until its next commit.
             let _ = self.move_groups_to_gaps(stream).await;
-            self.change_if_same_handover(stream, |stored| {
+            self.promote_if_unchanged(stream, |stored| {
                 roles::promote(stored);
                 // The former source may have given the next ids to schemas that were never copied.
                 stored.skips_ids = stream.name() == SCHEMAS.name;
             })
             .await?;
         } else if stream.stored.skips_ids {
+            // An earlier call has promoted the registry. That change of the metadata has caused this call.
             self.local().skip_schema_ids().await?;
             self.update_stream(stream.name(), |stored| stored.skips_ids = false).await?;
         }
         Ok(())
     }
 
-    /// A Kafka group that has read all messages may stand before the markers of transactions. Only from the gap itself
-    /// is it told the offset behind it.
+    /// Moves idle groups that have read everything to the gap's start, so the gap does not show as lag.
     async fn move_groups_to_gaps(&self, stream: &Stream) -> Result<(), LinkError> {
         let all = self.all_positions(&[stream.name().to_owned()].into()).await?;
-        let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
-        let empty_ends = self.local().committed(partitions.collect()).await.into_iter().filter_map(|((_, id), log)| {
-            Some((
-                id.get(),
-                kafka_offset(log.visible_end)..self.partition_state(stream, id).gaps.last()?.start.cast_signed(),
-            ))
-        });
-        let empty_ends = BTreeMap::from_iter(empty_ends);
+        let tails = self.empty_tails(stream).await;
         for mut group in all.into_iter().filter(|it| it.kind == PositionKind::Kafka && !it.has_members) {
-            let moved = |(id, offset)| Some((id, empty_ends.get(&id).filter(|empty| empty.contains(&offset))?.end));
+            let moved = |(partition, offset)| {
+                let tail = tails.get(&partition)?;
+                tail.contains(&offset).then_some((partition, tail.end))
+            };
             group.offsets = group.offsets.into_iter().filter_map(moved).collect();
             let stored =
                 self.local().store_kafka_positions(&stream.agreed, &group, PositionCopy { replaces_own: false }).await;
             stored.map_err(LinkError::unavailable)?;
         }
+        Ok(())
+    }
+
+    /// For each partition, the Kafka offsets between its last visible message and its newest gap. They hold nothing to
+    /// read, but may hold the markers of transactions.
+    async fn empty_tails(&self, stream: &Stream) -> BTreeMap<u32, Range<i64>> {
+        let partitions = stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id));
+        let logs = self.local().committed(partitions.collect()).await;
+        let mut tails = BTreeMap::new();
+        for ((_, id), log) in logs {
+            if let Some(gap) = self.partition_state(stream, id).gaps.last() {
+                tails.insert(id.get(), kafka_offset(log.visible_end)..gap.start.cast_signed());
+            }
+        }
+        tails
+    }
+
+    /// Like [`Self::change_if_same_handover`], but does nothing if the stream has new partitions, which may not be
+    /// ready. Adding them has changed the metadata, so the caller runs again.
+    async fn promote_if_unchanged(&self, seen: &Stream, promote: impl Fn(&mut StoredStream)) -> Result<(), LinkError> {
+        self.change_stream(seen.name(), |stream| {
+            if is_same_handover(stream, seen) && stream.agreed.partitions.len() == seen.agreed.partitions.len() {
+                promote(&mut stream.stored);
+            }
+            Ok(())
+        })
+        .await?;
         Ok(())
     }
 
@@ -92,10 +118,7 @@ impl Links {
         change: impl Fn(&mut StoredStream),
     ) -> Result<(), LinkError> {
         self.change_stream(seen.name(), |stream| {
-            if stream.agreed.id == seen.agreed.id
-                && stream.stored.generation == seen.stored.generation
-                && stream.stored.handover == seen.stored.handover
-            {
+            if is_same_handover(stream, seen) {
                 change(&mut stream.stored);
             }
             Ok(())
@@ -105,6 +128,12 @@ impl Links {
     }
 }
 
+fn is_same_handover(stream: &Stream, seen: &Stream) -> bool {
+    stream.agreed.id == seen.agreed.id
+        && stream.stored.generation == seen.stored.generation
+        && stream.stored.handover == seen.stored.handover
+}
+
 /// What the other cluster says to a request to change its role.
 enum Answer {
     Agreed,
@@ -112,7 +141,7 @@ enum Answer {
 }
 
 impl LinkController {
-    /// No cluster takes publishers during a switch, so it must not last beyond its deadline.
+    /// Once the source is demoted, no cluster takes publishers. So a switch must not last beyond its deadline.
     pub(super) async fn give_up_late_switches(&self, streams: &[Stream]) -> Result<(), CopyStatus> {
         let now = self.links.local().now().as_nanos();
         for stream in streams {
@@ -218,7 +247,7 @@ impl LinkController {
                 Some(partitions) if partitions as usize > stream.agreed.partitions.len() => {
                     self.give_up(stream, "the source has new partitions").await?
                 }
-                _ => self.links.change_if_same_handover(stream, roles::promote).await?,
+                _ => self.links.promote_if_unchanged(stream, roles::promote).await?,
             }
         }
         Ok(())

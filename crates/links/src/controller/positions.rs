@@ -17,7 +17,7 @@ use crate::facts::Note;
 use crate::rules::positions::{Offsets, OwnPositions, capped, changed, copy_mode};
 use crate::rules::roles::OWN_GROUPS_MAX;
 use crate::source::{group_name, kind_name, positions_from_wire};
-use crate::state::CopyStatus;
+use crate::state::{CopyStatus, waiting};
 use crate::stored::Stream;
 
 const INTERVAL: Duration = Duration::from_millis(900);
@@ -143,7 +143,17 @@ impl LinkController {
         let own = self.positions.own.clone();
         let read = mirrors.iter().filter(|(_, source)| self.positions.theirs.iter().any(|it| it.stream == *source));
         let partitions = self.links.in_sync_partitions(read.map(|(own, _)| *own).collect(), mode).await;
-        let logs = self.links.local().committed(partitions).await;
+        let logs = self.links.local().committed(partitions.clone()).await;
+
+        // Positions in a partition without an answer are left out, and after the switch no round would copy them.
+        if mode == SyncMode::EndOfSwitch {
+            for (id, _) in partitions.iter().filter(|partition| !logs.contains_key(*partition)) {
+                if mirrors.iter().any(|(stream, _)| stream.agreed.id == *id && self.links.is_ready_to_switch(stream)) {
+                    return Err(waiting("the leader of a partition here does not answer"));
+                }
+            }
+        }
+
         let takes_queues =
             mode == SyncMode::EndOfSwitch || self.positions.queues_at.is_none_or(|at| at.elapsed() > QUEUE_INTERVAL);
         self.positions.is_synced = true;

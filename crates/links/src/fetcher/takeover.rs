@@ -46,7 +46,7 @@ impl Fetcher {
         std::future::pending().await
     }
 
-    /// Chooses the gap behind `end`. Returns the one that the metadata has afterwards.
+    /// Chooses the gap that starts at `end`. Returns the one that the metadata has afterwards.
     async fn save_new_gap(
         &self,
         led: &LedPartition,
@@ -54,11 +54,11 @@ impl Fetcher {
         generation: u64,
         skipped: u64,
     ) -> Result<Gap, CopyStatus> {
-        // The skipped offsets count from the source's last known end, because this mirror may be far behind that.
+        // The skipped offsets count from the source's last known end, because this mirror may have copied far less.
         let known_end = Offset::new(self.progress().source_end).max(self.stats.lock().source_end).max(end);
         let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
         let gap = Gap { start: end.get(), end: gap_end.get(), time: self.links.local().now().as_nanos() };
-        let figures = StoredTakeover {
+        let summary = StoredTakeover {
             copied_end: end.get(),
             last_time: mark_before(led, end).await?.map(|mark| mark.time),
             missing: known_end.since(end),
@@ -76,8 +76,8 @@ impl Fetcher {
             state.keep_strays_in_gaps();
             // An empty gap is saved too: it tells the former source where its strays begin.
             state.gaps.push(gap);
-            state.stored.taken_over = takeover_text(figures);
-            state.stored.takeover = Some(figures);
+            state.stored.taken_over = takeover_text(summary);
+            state.stored.takeover = Some(summary);
         };
         let partition = self.assignment.partition;
         self.links.update_partition_state(&self.stream, partition, save).await?;

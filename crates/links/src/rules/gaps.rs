@@ -10,7 +10,7 @@ pub(crate) fn offsets(gap: &Gap) -> Range<Offset> {
     Offset::new(gap.start)..Offset::new(gap.end)
 }
 
-/// Those that a log with this end has reached.
+/// The gaps that start before `end`.
 pub(crate) fn before(gaps: &[Gap], end: Offset) -> Vec<Gap> {
     gaps.iter().filter(|gap| gap.start < end.get()).copied().collect()
 }
@@ -43,6 +43,11 @@ impl Divergence {
 }
 
 /// The parts of `parted` that may have messages. Strays in the log's own gaps were listed before.
+///
+/// ```text
+/// parted.start                                    parted.end
+/// |--strays--|  own gap  |--strays--|  own gap  |--strays--|
+/// ```
 fn strays(own: &[Gap], parted: &Range<Offset>) -> Vec<Range<Offset>> {
     let gaps = own.iter().map(offsets).filter(|gap| parted.contains(&gap.start));
     let starts = [parted.start].into_iter().chain(gaps.clone().map(|gap| gap.end));

@@ -56,19 +56,42 @@ pub(crate) enum LinkToCaller {
     Missing,
 }
 
+/// What a [`DemoteRequest`] is for. The message encodes it in two flags.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestKind {
+    Switch,
+    Takeover,
+    Reopen,
+}
+
+impl RequestKind {
+    fn of(asked: &DemoteRequest) -> Self {
+        if asked.opens {
+            Self::Reopen
+        } else if asked.needs_link {
+            Self::Switch
+        } else {
+            Self::Takeover
+        }
+    }
+}
+
 /// Makes a stream a mirror of the cluster that asks, or opens it again if that has given its switch up.
+///
+/// Operators read the refusals in the calling cluster, so "there" in their texts means this cluster.
 pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, link: LinkToCaller) -> Result<(), LinkError> {
     check_bounds(asked)?;
     // A new stream of the same name has other messages, of which the caller has no copy.
     if own.identity != asked.identity {
         return Err(LinkRefusal::Recreated.because("the stream was created again there"));
     }
-    if asked.opens {
+    let kind = RequestKind::of(asked);
+    if kind == RequestKind::Reopen {
         reopen(own, asked);
         return Ok(());
     }
 
-    let is_switch = asked.needs_link;
+    let is_switch = kind == RequestKind::Switch;
     if asked.generation <= own.generation {
         // The caller repeats a request whose answer was lost. For a switch it must be the very one that has demoted
         // this stream: in any other, this cluster may be about to write.
@@ -126,9 +149,18 @@ fn reopen(own: &mut StoredStream, asked: &DemoteRequest) {
 }
 
 /// Whether an operator may make a stream the mirror of this copy in another cluster.
+///
+/// | this stream | the other copy | may follow |
+/// |---|---|---|
+/// | any | mirror | never |
+/// | writable | writable | if the other is later, or has an unconfirmed takeover |
+/// | mirror | writable | if the other is later, unless this stream has refused its takeover |
+///
+/// "Later" means that its generation is above 0, and at least that of this stream.
 pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: &str) -> bool {
     // Only a writer is followed. A mirror may copy from this cluster, and then no cluster would write.
-    if !other.source_cluster.is_empty() {
+    let other_is_mirror = !other.source_cluster.is_empty();
+    if other_is_mirror {
         return false;
     }
 

@@ -9,19 +9,20 @@ pub(crate) fn exported(applied: &StreamSettings) -> SettingOverrides {
     SettingOverrides { encryption: Some(applied.encryption), ..applied.for_mirror() }
 }
 
-/// The change that makes `own` follow. `old_name` is the name in the source, if that is another one.
+/// The change that makes the `current` settings follow the source's. `source_name` is the name in the source, if that
+/// is another one.
 pub(crate) fn changes_to_follow(
     theirs: &SettingOverrides,
-    own: &SettingOverrides,
+    current: &SettingOverrides,
     options: &LinkPattern,
-    old_name: Option<&str>,
+    source_name: Option<&str>,
 ) -> SettingOverrides {
     // A source must not decide the settings that belong to this cluster, whatever it sends.
     let mut changes = StreamSettings::default().with_overrides(theirs).for_mirror();
-    if let Some(name) = old_name {
+    if let Some(name) = source_name {
         SchemaSettings::keep_subjects(&mut changes.topic_configs, name);
     }
-    for (name, _) in own.topic_configs.iter().filter(|(name, _)| TopicConfigs::is_mirrored(name)) {
+    for (name, _) in current.topic_configs.iter().filter(|(name, _)| TopicConfigs::is_mirrored(name)) {
         if changes.topic_configs.get::<String>(name).is_none() {
             changes.topic_configs.set(name, "");
         }
@@ -43,11 +44,11 @@ mod tests {
         let mut source = StreamSettings { retention_max_age: None, min_isr: Some(3), ..StreamSettings::default() };
         source.retention_max_bytes = Some(7);
         source.topic_configs.set(TopicConfigs::INFLOW, "import");
-        let mut own = SettingOverrides { retention_max_bytes: Some(9), ..SettingOverrides::default() };
-        own.topic_configs.set(TopicConfigs::INFLOW, "link");
-        own.topic_configs.set(TopicConfigs::COMPACTION_LAG_MIN, "5");
+        let mut current = SettingOverrides { retention_max_bytes: Some(9), ..SettingOverrides::default() };
+        current.topic_configs.set(TopicConfigs::INFLOW, "link");
+        current.topic_configs.set(TopicConfigs::COMPACTION_LAG_MIN, "5");
         let options = LinkPattern { own_settings: vec!["retention-max-bytes".to_owned()], ..LinkPattern::default() };
-        let new = own.changed_by(&changes_to_follow(&exported(&source), &own, &options, None));
+        let new = current.changed_by(&changes_to_follow(&exported(&source), &current, &options, None));
         assert_eq!(
             (new.retention_max_age, new.retention_max_bytes, new.min_isr),
             (Some(Duration::ZERO), Some(9), None)

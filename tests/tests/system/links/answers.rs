@@ -10,8 +10,11 @@ use tonic::transport::Endpoint;
 use super::{Site, mirrored};
 
 async fn reason(site: &Site, name: &str, change: Change) -> String {
+    reason_of_request(site, ChangeLinkRequest { name: name.to_owned(), is_trial: false, change: Some(change) }).await
+}
+
+async fn reason_of_request(site: &Site, request: ChangeLinkRequest) -> String {
     let channel = Endpoint::from_shared(format!("http://{}", site.server.grpc)).unwrap().connect().await.unwrap();
-    let request = ChangeLinkRequest { name: name.to_owned(), is_trial: false, change: Some(change) };
     let status = LinksClient::new(channel).change_link(request).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
     status.metadata().get(liftbridge_proto::REASON).unwrap().to_str().unwrap().to_owned()
@@ -53,6 +56,21 @@ async fn each_kind_of_refusal_has_its_own_reason() {
         assert_eq!(reason(&us, name, change).await, wanted);
     }
     assert_eq!(reason(&us, "eu", mirror(&"x*".repeat(300))).await, "too-many", "the source's reason is passed on");
+}
+
+#[tokio::test]
+async fn a_dry_run_of_a_removal_is_refused_and_removes_nothing() {
+    let (eu, us) = mirrored("").await;
+    for pattern in ["orders", ""] {
+        let change = Some(Change::Remove(pattern.to_owned()));
+        let request = ChangeLinkRequest { name: "eu".to_owned(), is_trial: true, change };
+        assert_eq!(reason_of_request(&us, request).await, "unsupported");
+    }
+
+    eu.publish("orders", "a b").await;
+    us.until_values("orders", "a b").await;
+    // This fails if the link or its pattern is gone.
+    us.run("links remove eu orders").await;
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Checks the conventions of this project, so that reviewers do not have to. `rules` contains the rules, and
 //! `ratchet` the size limits with their exceptions.
 
+mod bindings;
 mod functions;
 mod links;
 mod mask;
@@ -13,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::workspace::{Failure, root};
+use bindings::TupleBindings;
 use ratchet::Ratchet;
 use source::Source;
 
@@ -30,6 +32,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let ratchet_text = fs::read_to_string(root.join(RATCHET)).map_err(failed)?;
     let mut ratchet =
         Ratchet::parse(&ratchet_text).map_err(|line| Failure(format!("{RATCHET}: cannot read `{line}`")))?;
+    let mut bindings = TupleBindings::default();
     let mut findings = Vec::new();
     for path in source_files(&root).map_err(failed)? {
         let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
@@ -42,7 +45,9 @@ pub(crate) fn run() -> Result<(), Failure> {
         let source = Source::new(&name, text);
         findings.extend(rules::check_source(&source));
         findings.extend(ratchet.check(&source));
+        findings.extend(bindings.check(&source));
     }
+    findings.extend(bindings.total());
     findings.extend(ratchet.unused());
     if findings.is_empty() { Ok(()) } else { Err(Failure(format!("tidy\n  {}", findings.join("\n  ")))) }
 }

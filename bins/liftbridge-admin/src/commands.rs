@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
-    /// Give each message to one worker, with retries and dead letters.
+    /// Deliver each message to one worker, with retries and dead letters.
     #[command(subcommand)]
     Queues(queues::QueuesCommand),
     /// Register and look at the schemas that streams check their messages against.

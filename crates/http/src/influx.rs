@@ -119,7 +119,8 @@ fn created_database(query: &str) -> Option<&str> {
     (create.eq_ignore_ascii_case("create") && database.eq_ignore_ascii_case("database")).then(|| name.trim_matches('"'))
 }
 
-/// Creates a stream with one partition and one replica, unless it exists.
+/// Creates a stream with one partition and one replica, unless it exists. The number of replicas is released, so the
+/// usual default does not apply.
 async fn create_stream(api: &Api, head: &Parts, name: &str) -> Result<(), Refusal> {
     let invalid = |reason: String| Refusal::bad_parameter(format!("{} cannot be a stream: {reason}", quoted(name)));
     let request = CreateStream {

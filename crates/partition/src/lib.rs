@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `turn` | events for a partition queue in its mailbox; a worker carries out all of them in one turn |
+//! | `turn` | events for a partition queue in its mailbox; a thread carries out all of them in one turn |
 //! | `write` | from a publisher to the log, and the answer back |
 //! | `producers` | which producers and message ids the log has, so that a repeated message is recognised |
 //! | `transactions` | which producers may write in a transaction, and which markers come too late |
@@ -19,7 +19,7 @@
 //! `LogOpening` recovers the log, `Leading` and `Following` are the roles of an open log, and `LogMaintenance` is the
 //! regular work on it. Logs and roles know a `PartitionContext`, but not the partition that they belong to.
 //!
-//! Half as many workers as cores are usually at work. Another joins when one syncs, or when a turn has waited for a
+//! Half as many threads as cores are usually at work. Another joins when one syncs, or when a turn has waited for a
 //! millisecond (`turn/workers`).
 //!
 //! Spans of publishes are made in the partition (`partition/write/spans`), so every listener gets them. Their context

@@ -155,9 +155,9 @@ fn copy(record: &Record, mut added: Vec<Header>, id: &str) -> Message {
             || name == MESSAGE_ID_HEADER && value.starts_with(ID_PREFIX.as_bytes())
     };
     let renamed = |Header { name, value }: &Header| {
-        let acts = RENAMED_HEADERS.iter().any(|acting| name.eq_ignore_ascii_case(acting.as_bytes()));
+        let needs_prefix = RENAMED_HEADERS.iter().any(|listed| name.eq_ignore_ascii_case(listed.as_bytes()));
         Header {
-            name: if acts { [b"Original-", &name[..]].concat().into() } else { name.clone() },
+            name: if needs_prefix { [b"Original-", &name[..]].concat().into() } else { name.clone() },
             value: value.clone(),
         }
     };

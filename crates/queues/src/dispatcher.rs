@@ -6,7 +6,8 @@
 //! - A message has at most one serial that settles it.
 //! - Each change of a pending range marks its page. A write has all marked pages and `next_offset`, so what is stored
 //!   was the whole state at one moment.
-//! - No verdict is confirmed and no dead letter is published before the write with that change is committed.
+//! - No ack, retry or reject is confirmed and no dead letter is published before the write with that change is
+//!   committed.
 
 mod admin;
 mod dead_lettering;
@@ -138,7 +139,7 @@ impl Dispatcher {
         };
         self.partitions.insert(stream_partition, partition);
         if state != stored {
-            self.save(stream_partition);
+            self.schedule_save(stream_partition);
         }
 
         for mut pending in state.pages.into_iter().flat_map(|page| page.pending) {

@@ -11,12 +11,17 @@
 //! | worker | A client that takes messages and *settles* each with a [`Verdict`], such as ack, retry or reject. |
 //! | attempt | One delivery of a message. The setting `tries` limits them, and fields named `tries` count them. |
 //! | [`Ticket`] | Names one delivery. A verdict counts only with the ticket of the newest delivery. |
+//! | `serial` | The number of a delivery, in its ticket. 0 means that no ticket counts. |
 //! | lock | The time for which a delivered message belongs to its worker. |
 //! | backlog | The messages from [`Head::next_offset`] on. They were never delivered. |
-//! | pending | A message before that offset that is not done. Each message there that is not pending is done. |
+//! | pending | Before the backlog, and not done yet. Only these messages are listed, so an unlisted one is done. |
+//! | [`Page`] | The pending messages among [`PAGE_OFFSETS`] offsets in a row. Only changed pages are saved. |
 //! | suspect | A message whose workers keep falling silent. It may crash them, so it is delivered alone. |
 //! | leader | The server that leads the partition of a message. It runs the [`Dispatcher`]. |
 //! | store | The [`Store`] that has the queue's [`State`] for each partition. It may be on another server. |
+//! | `generation` | The metadata index at which a stream joined the queue. If it joins again, it gets a new state. |
+//! | `term` | Counts the loads of a state. Only the leader with the newest term may save it. |
+//! | [`Report`] | A message by which an ordinary subscriber says that it has failed to process another message. |
 //! | replay | An operator's request to redeliver the messages of dead letters. |
 //!
 //! # The states of a message
@@ -47,6 +52,9 @@
 //! 5. **Dead-letter.** After a reject or the last attempt, the message is saved as dead-lettering. Only then does
 //!    [`Dispatcher::dead_lettering`] list it, and `queues/dead_lettering` publishes the copy. When the copy is
 //!    committed, [`Dispatcher::finish_dead_lettering`] makes the message done.
+//!
+//! Reports are a second way to a dead letter. Subscribers publish them to the [`failed_stream`]. `queues/reports`
+//! copies each reported message to the [`retry_stream`], or to the dead letter stream if it has failed for good.
 //!
 //! # Crashes and changes of leader
 //!

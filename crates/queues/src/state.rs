@@ -209,6 +209,11 @@ impl PendingRange {
         self.unanswered_tries >= Self::SUSPECT_UNANSWERED_TRIES
     }
 
+    /// Raises the count of unanswered attempts to the threshold, because the stored state has no flag for suspects.
+    pub(crate) fn mark_suspect(&mut self) {
+        self.unanswered_tries = self.unanswered_tries.max(Self::SUSPECT_UNANSWERED_TRIES);
+    }
+
     /// Those of its messages that are among `offsets`.
     pub(crate) fn within(&self, offsets: &Range<Offset>) -> Option<Self> {
         let offsets = self.offsets.start.max(offsets.start)..self.offsets.end.min(offsets.end);

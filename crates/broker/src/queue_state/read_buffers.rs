@@ -68,7 +68,7 @@ pub(crate) enum TakeStep {
 
 /// A read for a buffer.
 #[derive(Debug)]
-#[must_use = "members wait for its shelf"]
+#[must_use = "workers wait for its buffer"]
 pub(crate) struct Read {
     reader: Arc<PartitionReader>,
     offer: Offer,

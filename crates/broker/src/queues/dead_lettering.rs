@@ -27,8 +27,9 @@ const COPIES_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// After this time no further copy joins them. A quota or a check can make each one slow.
 const BATCHING_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Letters that a schema refuses are read and checked again in each pass. So the pause is longer after a long pass.
-const PAUSE_PER_PASS_TIME: u32 = 10;
+/// Letters that a schema refuses are read and checked again in each pass. So the pause after a pass with trouble is
+/// this many times as long as the pass took.
+const PASS_PAUSE_FACTOR: u32 = 10;
 const PASS_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a copy has failed.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
@@ -40,8 +41,14 @@ struct Pass {
     cursor: Option<(StreamPartition, Offset)>,
     /// The last reason why a message was not copied.
     trouble: Option<String>,
-    /// Whether it has reached the end, or the dead letter stream takes no copies now.
-    has_ended: bool,
+}
+
+/// Whether a pass goes on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PassStep {
+    Continue,
+    /// It has reached the last message, or the dead letter stream takes no copies now.
+    End,
 }
 
 /// The copies that are on their way together.
@@ -81,34 +88,33 @@ impl QueueCalls<'_> {
             }
             let began = Instant::now();
             let mut pass = Pass::default();
-            while !pass.has_ended {
-                self.copy_batch(active, &mut pass).await;
-            }
+            while self.copy_batch(active, &mut pass).await == PassStep::Continue {}
             active.change(|inner| inner.set_trouble(QueueTask::DeadLetters, pass.trouble.clone()));
             if pass.trouble.is_some() {
-                sleep((began.elapsed() * PAUSE_PER_PASS_TIME).clamp(FAILURE_PAUSE, PASS_PAUSE_MAX)).await;
+                sleep((began.elapsed() * PASS_PAUSE_FACTOR).clamp(FAILURE_PAUSE, PASS_PAUSE_MAX)).await;
             }
         }
     }
 
     /// Publishes the next dead letters of a pass, and waits for their commits.
-    async fn copy_batch(self, active: &ActiveQueue, pass: &mut Pass) {
+    async fn copy_batch(self, active: &ActiveQueue, pass: &mut Pass) -> PassStep {
         let mut batch = CopyBatch::default();
         let deadline = Instant::now() + BATCHING_TIME_MAX;
         let first_cursor = pass.cursor;
+        let mut step = PassStep::Continue;
         for _ in 0..COPIES_MAX {
             tokio::task::consume_budget().await;
             let Some(message) = active.change(|inner| pass.next_message(inner)) else { break };
             if batch.bytes >= COPIES_BYTES_MAX || Instant::now() >= deadline {
                 break;
             }
-            self.begin_copy(active, message, pass, &mut batch).await;
-            if pass.has_ended {
+            step = self.begin_copy(active, message, pass, &mut batch).await;
+            if step == PassStep::End {
                 break;
             }
         }
         if pass.cursor == first_cursor {
-            pass.has_ended = true;
+            step = PassStep::End;
         }
 
         // A message is done only when its copy is committed. Before that, the dead letter stream could still lose it.
@@ -119,14 +125,21 @@ impl QueueCalls<'_> {
                 }
                 Err(refusal) => {
                     pass.trouble = Some(refusal.to_string());
-                    pass.has_ended = true;
+                    step = PassStep::End;
                 }
             }
         }
+        step
     }
 
     /// Reads one message, publishes its dead letter, and moves the cursor past it.
-    async fn begin_copy(self, active: &ActiveQueue, message: FailedMessage, pass: &mut Pass, batch: &mut CopyBatch) {
+    async fn begin_copy(
+        self,
+        active: &ActiveQueue,
+        message: FailedMessage,
+        pass: &mut Pass,
+        batch: &mut CopyBatch,
+    ) -> PassStep {
         let FailedMessage { queue, reader, range } = message;
         let stream_partition = range.stream_partition;
         // A buffer knows only offsets, so that of another partition would return the wrong message.
@@ -137,7 +150,7 @@ impl QueueCalls<'_> {
 
         let Some(target) = &queue.settings().dead_letter else {
             active.change(|inner| inner.dispatcher.finish_dead_lettering(&range, DeadLetterResult::Dropped));
-            return;
+            return PassStep::Continue;
         };
         let on_behalf = match self.admit_copy(&queue, reader.partition.route().stream.as_str()).await {
             Ok(on_behalf) => on_behalf,
@@ -145,7 +158,7 @@ impl QueueCalls<'_> {
                 pass.trouble = Some(reason);
                 // Only this partition is skipped, because the owner may still read the other streams of the queue.
                 pass.cursor = Some((stream_partition, Offset::MAX));
-                return;
+                return PassStep::Continue;
             }
         };
 
@@ -153,14 +166,14 @@ impl QueueCalls<'_> {
             Ok(Some(record)) => record,
             Ok(None) => {
                 active.change(|inner| inner.dispatcher.finish_dead_lettering(&range, DeadLetterResult::Missed));
-                return;
+                return PassStep::Continue;
             }
             // The message stays pending, because a repair or the archive may bring it back.
             Err(Unreadable { trouble, .. }) => {
                 pass.trouble =
                     Some(trouble.clone().unwrap_or_else(|| "a failed message cannot be read now".to_owned()));
                 active.change(|inner| inner.dispatcher.note_trouble(stream_partition, trouble));
-                return;
+                return PassStep::Continue;
             }
         };
 
@@ -172,9 +185,10 @@ impl QueueCalls<'_> {
             Err(CopyError::SchemaMismatch(reason)) => pass.trouble = Some(reason),
             Err(CopyError::Refused(reason)) => {
                 pass.trouble = Some(reason);
-                pass.has_ended = true;
+                return PassStep::End;
             }
         }
+        PassStep::Continue
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn request(call: &Call<'_>, from: &str) -> Result<ReadRequest, Refusa
 /// A search, and its place among those of the server.
 pub(super) struct Search {
     pub(super) reader: MergedReader,
-    _place: Claim,
+    _permit: Claim,
 }
 
 impl Search {
@@ -40,15 +40,15 @@ impl Search {
             _ => return Err(Refusal::bad_parameter("`before` needs `from=end`, and a position of an earlier page")),
         };
         let (searches, owner) = (&call.console.searches, Some(call.caller.owner()));
-        let place = searches.try_take(owner, 1).ok_or_else(|| searches.refuse(owner))?;
+        let permit = searches.try_take(owner, 1).ok_or_else(|| searches.refuse(owner))?;
         let (request, filter) = (request(call, from)?, Filter::new(|name| call.text(name))?);
-        Ok(Self { reader: MergedReader::open(&call.console.api, &request, direction, filter).await?, _place: place })
+        Ok(Self { reader: MergedReader::open(&call.console.api, &request, direction, filter).await?, _permit: permit })
     }
 }
 
 /// The next messages that pass the filter, in the direction of the search, and the offsets that were searched.
 pub(super) async fn search(call: &Call<'_>) -> Result<Value, Refusal> {
-    let Search { mut reader, _place } = Search::open(call).await?;
+    let Search { mut reader, _permit } = Search::open(call).await?;
     let (mut messages, mut bytes, deadline) = (Vec::new(), 0, Instant::now() + SEARCH_TIME_MAX);
     // A full page reads on to its next match. Only that tells whether there is another page.
     while reader.next_partition().is_some() {

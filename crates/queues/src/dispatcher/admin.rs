@@ -32,7 +32,7 @@ impl Dispatcher {
         self.note_trouble(stream_partition, None);
         self.postponed.remove(&stream_partition);
         self.set_next_offset(stream_partition, offset);
-        self.save(stream_partition);
+        self.schedule_save(stream_partition);
         Ok(self.receipt(stream_partition))
     }
 
@@ -62,7 +62,7 @@ impl Dispatcher {
                 self.pending.put(stream_partition, PendingRange::available(offsets, self.now));
             }
         }
-        self.save(stream_partition);
+        self.schedule_save(stream_partition);
         Ok(self.receipt(stream_partition))
     }
 

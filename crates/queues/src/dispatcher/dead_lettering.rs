@@ -58,7 +58,7 @@ impl Dispatcher {
         let final_failure = Arc::new(FinalFailure { reason, error, at: self.now });
 
         self.mark_dirty(stream_partition, &pending.offsets);
-        let write = self.save(stream_partition);
+        let write = self.schedule_save(stream_partition);
         let phase = Phase::DeadLettering { final_failure, write };
         // The ticket expires here. Otherwise a late ack could be confirmed for a message that also has a dead letter.
         self.pending.put(stream_partition, PendingRange { serial: 0, phase, ..pending });

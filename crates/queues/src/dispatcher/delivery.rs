@@ -205,7 +205,7 @@ impl Dispatcher {
 
         // A delivery starts no write, because its verdict will. But no verdict comes for offsets without a message.
         if count == 0 {
-            self.save(stream_partition);
+            self.schedule_save(stream_partition);
         }
         Some(before)
     }

@@ -1,4 +1,11 @@
 //! Writes the changes of all partitions together. One write is under way at a time, and later changes share the next.
+//!
+//! Writes are numbered in two ways, which are never compared with each other:
+//!
+//! | numbering | newest begun | newest committed | purpose |
+//! |---|---|---|---|
+//! | per dispatcher, in memory | `Writes::count` | `Partition::saved_write` | receipts and dead letters wait for it |
+//! | per partition and term, stored | `Head::write` | `Head::confirmed` | the store detects late and lost writes |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,14 +59,14 @@ impl Writes {
 
 impl Dispatcher {
     /// Puts a partition into the next write, and returns the number of that write.
-    pub(super) fn save(&mut self, stream_partition: StreamPartition) -> u64 {
+    pub(super) fn schedule_save(&mut self, stream_partition: StreamPartition) -> u64 {
         self.writes.wanted.insert(stream_partition);
         self.writes.count + 1
     }
 
     /// These messages, which were taken out of the pending ranges, are done. Returns the head for counting them.
     pub(super) fn finish(&mut self, stream_partition: StreamPartition, pending: &PendingRange) -> &mut Head {
-        self.save(stream_partition);
+        self.schedule_save(stream_partition);
         let partition = self.mark_dirty(stream_partition, &pending.offsets);
         partition.unsaved_count += pending.count();
         &mut partition.head
@@ -135,7 +142,7 @@ impl Dispatcher {
                 // the store has never heard of.
                 WriteOutcome::Unknown => {
                     partition.changed_pages.extend(pages);
-                    self.save(stream_partition);
+                    self.schedule_save(stream_partition);
                 }
             }
         }

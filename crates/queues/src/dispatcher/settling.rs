@@ -44,7 +44,7 @@ impl Dispatcher {
         &mut self,
         Settlement { stream_partition, offsets, serial, verdict }: &Settlement,
     ) -> AppliedSettlement {
-        // An ack after the lock has expired still saves a redelivery. But an expired lock cannot be extended.
+        // An ack after the lock has expired still avoids a redelivery. But an expired lock cannot be extended.
         let ticket_counts = |pending: &PendingRange| {
             let is_locked = matches!(pending.phase, Phase::InFlight { .. });
             *serial != 0 && pending.serial == *serial && (is_locked || *verdict != Verdict::Extend)
@@ -91,6 +91,7 @@ impl Dispatcher {
             let held = self.pending.overlapping(stream_partition, &offsets).take_while(|pending| is_held(pending));
             let count: u64 = held.filter_map(|pending| pending.within(&offsets)).map(|pending| pending.count()).sum();
             if count < offsets.end.since(offsets.start) {
+                // The two cases become different Kafka errors. With nothing pending, any offset counts as expired.
                 return Err(if offsets.end > next_offset && oldest < next_offset {
                     NotHeld::NeverDelivered
                 } else {
@@ -111,7 +112,10 @@ impl Dispatcher {
     /// or finish them, because a message that is in no range counts as done.
     pub(super) fn apply(&mut self, stream_partition: StreamPartition, mut pending: PendingRange, verdict: &Verdict) {
         match verdict {
-            Verdict::Ack => self.finish(stream_partition, &pending).totals.acked += pending.count(),
+            Verdict::Ack => {
+                let head = self.finish(stream_partition, &pending);
+                head.totals.acked += pending.count();
+            }
             Verdict::Retry { error, delay } => {
                 self.fail(stream_partition, PendingRange { serial: 0, unanswered_tries: 0, ..pending }, error, *delay)
             }
@@ -148,7 +152,7 @@ impl Dispatcher {
         // The next attempt is the last, so it is made alone. Otherwise a message that crashes its worker would turn
         // those that are delivered with it into dead letters too.
         if pending.tries.saturating_add(1) >= self.settings.tries {
-            pending.unanswered_tries = pending.unanswered_tries.max(PendingRange::SUSPECT_UNANSWERED_TRIES);
+            pending.mark_suspect();
         }
         self.fail(stream_partition, pending, error, None);
     }
@@ -162,10 +166,11 @@ impl Dispatcher {
         let delay = millis(delay.unwrap_or_else(|| retry_delay(&self.settings, pending.tries, pending.offsets.start)));
         // A late answer is about an attempt that has been counted.
         let count = if matches!(pending.phase, Phase::InFlight { .. }) { pending.count() } else { 0 };
-        self.mark_dirty(stream_partition, &pending.offsets).head.totals.retried += count;
+        let partition = self.mark_dirty(stream_partition, &pending.offsets);
+        partition.head.totals.retried += count;
         // The present millisecond has begun already, and a retry must not come early.
         let phase = if delay == 0 { Phase::Available } else { Phase::Waiting { due: self.now + delay + 1, delay } };
         self.pending.put(stream_partition, PendingRange { phase, ..pending });
-        self.save(stream_partition);
+        self.schedule_save(stream_partition);
     }
 }

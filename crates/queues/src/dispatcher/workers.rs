@@ -106,6 +106,7 @@ impl Dispatcher {
 
         for key @ (stream_partition, _) in Vec::from_iter(self.pending.held_by(worker).map(|(key, _)| key)) {
             let Some(pending) = self.pending.take(key) else { continue };
+            // These texts call a worker "member". They are stored in dead letters, so their wording stays.
             match leave_reason {
                 LeaveReason::Disconnected => {
                     self.fail_unanswered(stream_partition, pending, "the connection of the member has ended")

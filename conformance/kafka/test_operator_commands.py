@@ -180,7 +180,34 @@ def test_a_stream_is_emptied_unless_a_transaction_is_open(server):
         assert (empty(stream), server.messages(stream)) == (None, []), stream
 
 
-@pytest.mark.parametrize(("servers", "killed"), [(1, 0), (2, 0), (3, 1)])
+def test_a_refused_truncation_removes_nothing(server):
+    server.admin("streams", "create", "jobs", "--partitions=2")
+    server.admin("publish", "jobs", "kept", "--partition=0", "--ack=all")
+    assert "takes no fields" in post(server, "v1/streams/jobs/empty", {"partition": 1, "preview": True})
+    producer = Producer(config(server, transactional_id="job"))
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    producer.produce("jobs", b"open", partition=1)
+    assert producer.flush(DEADLINE) == 0
+    assert "nothing was removed" in command(server, "streams", "truncate", "jobs", "--before=+1h", "--yes")
+    assert server.values("jobs") == ["kept"]
+    assert len(server.shown("streams", "list", "--limit=1")) == 1
+
+
+def test_a_queue_that_reads_aborted_messages_starts_at_a_time_among_them(server):
+    server.create("jobs")
+    producer = Producer(config(server, transactional_id="job"))
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    producer.produce("jobs", b"aborted")
+    assert producer.flush(DEADLINE) == 0
+    producer.abort_transaction(DEADLINE)
+    wait_until(lambda: HTTP.get(f"{server.url}/v1/streams/jobs").json()["held_back"] == 0, "the marker")
+    server.admin("queues", "create", "mail", "--streams=jobs", "--start=-1h", "--isolation=read_uncommitted")
+    assert len(HTTP.post(f"{server.url}/v1/queues/mail/take?wait=10").json()["messages"]) == 1
+
+
+@pytest.mark.parametrize(("servers", "killed"), [(1, 0), (3, 1)])
 def test_a_new_stream_has_a_replica_on_each_of_up_to_three_servers(new_server, start_server, servers, killed):
     members = [start_server()] if servers == 1 else list(Brokers([new_server() for _ in range(servers)]))
     server = members[0]

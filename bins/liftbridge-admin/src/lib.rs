@@ -19,6 +19,7 @@ mod message_view;
 mod output;
 mod program;
 mod progress;
+mod row_limit;
 mod secrets;
 mod stop_signal;
 mod storage_view;

@@ -8,6 +8,8 @@ mod stream_description;
 mod stream_list;
 mod survey;
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
@@ -16,7 +18,7 @@ use liftbridge_auth::{Action, Kind};
 use liftbridge_gate::Need;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 pub(crate) use self::group_changes::{MoveRequest, Moved};
 pub(crate) use self::survey::{Survey, summed};
@@ -87,6 +89,8 @@ pub(crate) async fn answer(
         }
         ("POST", ["streams", _, "empty"]) => {
             check_no_query()?;
+            caller.gate.confirm(&Need::on(Action::TrimPartition, &name))?;
+            check_no_fields(api, head, body).await?;
             json_answer(StatusCode::OK, stream_changes::empty(caller, &name).await?)
         }
         ("DELETE", ["groups", _]) => done(group_changes::delete(caller, &name, query(MOVE)?).await?),
@@ -115,6 +119,17 @@ async fn read<T: DeserializeOwned>(api: &Api, head: &Parts, body: Body) -> Resul
         return Err(wrong("it is no JSON object".to_owned()));
     }
     serde_json::from_slice(body.text()).map_err(|error| wrong(error.to_string()))
+}
+
+/// A client that sends `partition` or `preview`, as for a move, must not lose the whole stream.
+async fn check_no_fields(api: &Api, head: &Parts, body: Body) -> Result<(), Refusal> {
+    let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
+    let body = body.read_small(Requester::of(head).gate_session()?, BODY_BYTES_MAX).await?;
+    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_slice(body.text()).unwrap_or_default();
+    if fields.is_empty() {
+        return Ok(());
+    }
+    Err(Refusal::new(Code::BadBody, "this empties all partitions at once, and takes no fields: nothing was removed"))
 }
 
 /// The part of a list that a client wants.

@@ -85,6 +85,10 @@ impl Links {
             let matching = state.streams().iter().filter(|stream| matches_name(pattern, stream.name.as_str()));
             Vec::from_iter(matching.map(|stream| Stream::of(state, stream)))
         });
+        // After a failover, a mistyped name must not look like a stream without strays.
+        if streams.is_empty() && matches!((change, selection), (Change::Strays(_), Selection::ExactName)) {
+            return Err(LinkRefusal::NoStream.because(format_args!("there is no stream `{pattern:.255}`")));
+        }
         // The status takes a question to each server, so it is fetched once for all streams.
         let needs_status = matches!(change, Change::Takeover(_)) && mode == RunMode::DryRun;
         let status = if needs_status { self.status().await } else { Vec::new() };

@@ -15,6 +15,7 @@ use liftbridge_client::{Client, KafkaGroupInfo};
 use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::{Output, note, printable};
+use crate::row_limit::RowLimit;
 
 /// How long a command about one of Liftbridge's groups looks for a Kafka group of the same name.
 const NAMESAKE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const NAMESAKE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupsCommand {
     /// List the groups that have members or positions, those of Kafka's clients included.
-    List,
+    List(RowLimit),
     /// Show the members of a group and the partitions that each reads.
     Describe(describe::DescribeArguments),
     /// Show how much a group has still to process.
@@ -37,7 +38,7 @@ pub(crate) enum GroupsCommand {
 
 pub(crate) async fn run(command: &GroupsCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     match command {
-        GroupsCommand::List => list::run(client, output).await,
+        GroupsCommand::List(limit) => list::run(*limit, client, output).await,
         GroupsCommand::Describe(arguments) => describe::run(arguments, client, output).await,
         GroupsCommand::Lag(arguments) => lag::run(arguments, client, output).await,
         GroupsCommand::Seek(arguments) => seek::run(arguments, client, output).await,

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::row_limit::RowLimit;
 use crate::values;
 use describe::DefinitionView;
 
@@ -57,7 +58,7 @@ pub(crate) enum QueuesCommand {
         confirmation: ConfirmationArguments,
     },
     /// List queues. Kafka's share groups are among them.
-    List,
+    List(RowLimit),
     /// Show the settings, the workers and the progress of a queue, and why it does not go on.
     Describe {
         /// The name of the queue.
@@ -186,7 +187,7 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
             client.delete_queue(&queue).await?;
             output.result(&json!({ "deleted": queue }), || format!("deleted the queue `{queue}`; its streams stay"))
         }
-        QueuesCommand::List => describe::list(&client.list_queues().await?, output),
+        QueuesCommand::List(limit) => describe::list(&limit.apply(client.list_queues().await?), output),
         QueuesCommand::Describe { queue } => describe::describe(client.describe_queue(&queue).await?, output),
         QueuesCommand::Seek(SeekArguments { queue, to, stream, partition, confirmation }) => {
             confirmation.confirm(&format!("move the queue `{queue}`, and forget its pending messages"))?;

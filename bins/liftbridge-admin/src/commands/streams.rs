@@ -16,11 +16,12 @@ use super::restore;
 use crate::confirmation::optional_yes;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::row_limit::RowLimit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StreamsCommand {
     /// List all streams.
-    List,
+    List(RowLimit),
     /// Create a stream.
     Create(create::CreateArguments),
     /// Show a stream's partitions and settings.
@@ -42,7 +43,7 @@ pub(crate) enum StreamsCommand {
 
 pub(crate) async fn run(command: StreamsCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     match command {
-        StreamsCommand::List => list::run(client, output).await,
+        StreamsCommand::List(limit) => list::run(limit, client, output).await,
         StreamsCommand::Create(arguments) => create::run(arguments, client, output).await,
         StreamsCommand::Describe(arguments) => describe::run(&arguments, client, output).await,
         StreamsCommand::Alter(arguments) => change::alter(arguments, client, output).await,

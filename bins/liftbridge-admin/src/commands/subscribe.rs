@@ -73,7 +73,9 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     if arguments.from == Some(Start::NewOnly) && !arguments.follow {
-        return Err(Failure::Usage("`--from new` waits for what is published from now on: add --follow".to_owned()));
+        return Err(Failure::Usage(
+            "`--from new` or `end` waits for what is published from now on: add --follow".to_owned(),
+        ));
     }
     let client = connection.connect().await?;
     let partitions = match arguments.partition {

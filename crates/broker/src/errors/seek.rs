@@ -57,7 +57,7 @@ pub enum SeekError {
         reason: String,
     },
     /// So many members would not notice the move, and would commit their old positions.
-    #[error("the group has members: stop all {0} of them first")]
+    #[error("the group has members: stop them first, {0} in all")]
     HasMembers(usize),
     /// The present positions are not known.
     #[error("a coordinator of the group does not answer, so nothing was changed: see `cluster health`")]

@@ -96,10 +96,8 @@ impl QueueCalls<'_> {
         let agreed = agreed.ok_or_else(|| QueueError::NoStream(stream.name.to_string()))?;
         let mut moves = self.broker.reading().plan_moves(&agreed, current, to, mode).await.map_err(refused)?;
         for planned in &mut moves {
-            // With `read_uncommitted`, a queue would deliver the aborted messages after the newest one.
-            if matches!(to, LogPosition::End | LogPosition::Time(_)) && planned.to >= planned.log.message_end {
-                planned.to = planned.log.high_watermark;
-            }
+            // With `read_uncommitted`, a queue delivers aborted messages too.
+            planned.to = planned.to_among_aborted;
         }
         Ok(moves)
     }

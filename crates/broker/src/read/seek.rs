@@ -52,6 +52,8 @@ pub struct PartitionMove {
     pub skipped: u64,
     /// How many messages a move backward passes.
     pub repeated: u64,
+    /// Like `to`, for a reader that may also get the aborted messages after the newest one.
+    pub(crate) to_among_aborted: Offset,
     /// The ends of the partition when the move was planned.
     pub(crate) log: CommittedOffsets,
 }
@@ -72,6 +74,14 @@ pub(crate) fn chosen_partitions(stream: &Stream, only: Option<u32>) -> Result<Ve
 /// the newest message. A position beyond the log is from before a loss of messages, and does not count.
 fn end_for(log: &CommittedOffsets, current: Option<Offset>) -> Offset {
     current.filter(|current| *current <= log.high_watermark).unwrap_or_default().max(log.message_end)
+}
+
+/// A lookup resumes its partition. If the stream was paused with `resume_all`, it resumes the other ones too.
+fn lookup_resumes(stream: &Stream, partition: PartitionId) -> bool {
+    if stream.resume_all {
+        return stream.partitions.iter().any(|other| other.paused);
+    }
+    stream.partition(partition).is_some_and(|own| own.paused)
 }
 
 impl ReadCalls<'_> {
@@ -130,12 +140,11 @@ impl ReadCalls<'_> {
         position: LogPosition,
         mode: SeekMode,
     ) -> Result<PartitionMove, SeekError> {
-        // The position may lie in or behind an open transaction.
-        let look_up = |start| self.look_up(stream, partition, start, Isolation::ReadUncommitted);
-        // A lookup resumes a paused partition.
-        let is_paused = stream.partition(partition).is_some_and(|partition| partition.paused);
-        let may_look_up = !is_paused || mode == SeekMode::Apply;
-        if !is_paused && self.broker.check_level(REPAIRS_LEVEL).is_err() {
+        let would_resume = lookup_resumes(stream, partition);
+        let may_look_up = !would_resume || mode == SeekMode::Apply;
+        let may_be_from_older_leader =
+            log.high_watermark == log.visible_end && self.broker.check_level(REPAIRS_LEVEL).is_err();
+        if may_be_from_older_leader && !would_resume {
             self.complete_ends(stream, partition, &mut log).await?;
         }
 
@@ -143,20 +152,32 @@ impl ReadCalls<'_> {
         let wanted = match position {
             LogPosition::Earliest => log.start,
             // The last offsets may have no message, as after a takeover. Only the leader's files can tell.
-            LogPosition::Latest if may_look_up => look_up(StartPosition::Latest).await?.start.min(last),
+            LogPosition::Latest if may_look_up => {
+                let has_open_transaction = log.decided_end < log.high_watermark;
+                let isolation =
+                    if has_open_transaction { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
+                self.look_up(stream, partition, StartPosition::Latest, isolation).await?.start.min(last)
+            }
             LogPosition::Latest => last,
-            LogPosition::End => end_for(&log, from),
+            LogPosition::End => log.high_watermark,
             LogPosition::Offset(offset) if offset > log.high_watermark => {
                 let end = log.high_watermark;
                 return Err(SeekError::BeyondEnd { stream: stream.name.clone(), partition, offset, end });
             }
             LogPosition::Offset(offset) => offset,
             LogPosition::Time(_) if !may_look_up => return Err(SeekError::Paused(stream.name.clone())),
-            LogPosition::Time(time) => look_up(StartPosition::Timestamp(time)).await?.start.min(end_for(&log, from)),
+            // The time may lie in or behind an open transaction.
+            LogPosition::Time(time) => {
+                self.look_up(stream, partition, StartPosition::Timestamp(time), Isolation::ReadUncommitted).await?.start
+            }
             other => return Err(SeekError::Invalid(format!("nothing can be moved to `{other}`"))),
         };
         // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
-        let to = wanted.max(log.start);
+        let to_among_aborted = wanted.max(log.start);
+        let to = match position {
+            LogPosition::End | LogPosition::Time(_) => wanted.min(end_for(&log, from)).max(log.start),
+            _ => to_among_aborted,
+        };
         let lag_before = self.node.lag(stream.name.as_str(), partition, &log, from);
         let lag_after = self.node.lag(stream.name.as_str(), partition, &log, Some(to));
         Ok(PartitionMove {
@@ -167,6 +188,7 @@ impl ReadCalls<'_> {
             to,
             skipped: lag_before.saturating_sub(lag_after),
             repeated: lag_after.saturating_sub(lag_before),
+            to_among_aborted,
             log,
         })
     }

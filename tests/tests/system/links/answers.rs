@@ -44,6 +44,7 @@ async fn each_kind_of_refusal_has_its_own_reason() {
     for (name, change, wanted) in [
         ("asia", mirror("orders"), "no-link"),
         ("eu", mirror("taken"), "name-taken"),
+        ("odrers", Change::Strays(false), "no-stream"),
         ("eu", Change::Remove("other".to_owned()), "no-pattern"),
         ("a/b", add(&eu), "bad-name"),
         ("again", add(&eu), "exists"),

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output::{Output, table};
+use crate::row_limit::RowLimit;
 
 #[derive(Debug, Serialize)]
 pub(super) struct GroupRow {
@@ -17,7 +18,7 @@ pub(super) struct GroupRow {
     protocol: &'static str,
 }
 
-pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
+pub(super) async fn run(limit: RowLimit, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let mut rows: Vec<GroupRow> = client.list_groups().await?.into_iter().map(GroupRow::of).collect();
     let with_positions = client.list_groups_with_positions().await?;
     let left = with_positions.into_iter().filter(|id| rows.iter().all(|row| row.id != *id));
@@ -25,6 +26,7 @@ pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Fail
     rows.extend(left);
     rows.extend(client.list_kafka_groups().await?.iter().map(GroupRow::of_kafka));
     rows.sort_by(|one, other| one.id.cmp(&other.id));
+    let rows = limit.apply(rows);
     output.result(&rows, || {
         table(&["GROUP", "MEMBERS", "COORDINATOR", "EPOCH", "PROTOCOL"], rows.iter().map(GroupRow::cells))
     })

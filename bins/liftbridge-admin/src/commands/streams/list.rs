@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output::{Output, table};
+use crate::row_limit::RowLimit;
 use crate::values;
 
 #[derive(Debug, Serialize)]
@@ -16,8 +17,8 @@ struct StreamRow {
     created: Option<String>,
 }
 
-pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let rows: Vec<_> = client.fetch_metadata(&[]).await?.streams.iter().map(StreamRow::of).collect();
+pub(super) async fn run(limit: RowLimit, client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let rows: Vec<_> = limit.apply(client.fetch_metadata(&[]).await?.streams).iter().map(StreamRow::of).collect();
     output.result(&rows, || {
         table(&["STREAM", "SUBJECT", "PARTITIONS", "REPLICAS", "CREATED"], rows.iter().map(StreamRow::cells))
     })

@@ -1,6 +1,6 @@
 //! `streams truncate`: permanently removes the oldest messages of partitions.
 
-use liftbridge_client::{Client, LogPosition, PartitionId, TrimPoint};
+use liftbridge_client::{Client, Code, LogPosition, PartitionId, TrimPoint};
 use serde::Serialize;
 
 use super::name::StreamNameArguments;
@@ -46,20 +46,38 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
         return Err(Failure::Usage(format!("stream `{name}` has {count} partitions: name one with --partition")));
     }
     confirmation.confirm(&format!("remove {} from stream `{name}`", meant(before, partition)))?;
-    let mut rows = Vec::new();
-    if let Some(point) = trim_point(before) {
-        for partition in partitions {
-            let earliest = client.trim_partition(name, partition, point).await?;
-            rows.push(TruncatedRow { partition: partition.get(), earliest: earliest.get() });
-        }
-    } else {
-        for moved in client.trim_stream(name, partition, before).await? {
-            rows.push(TruncatedRow { partition: moved.partition.get(), earliest: moved.to.get() });
-        }
-    }
+    let rows = match trim_point(before) {
+        // The leader's refusal says more, such as the name of an open transaction.
+        Some(point) if partitions.len() == 1 => trim_each(client, name, &partitions, point).await?,
+        point => match client.trim_stream(name, partition, before).await {
+            Ok(moves) => {
+                moves.iter().map(|it| TruncatedRow { partition: it.partition.get(), earliest: it.to.get() }).collect()
+            }
+            Err(error) if error.code == Code::Unimplemented => {
+                let point = point.ok_or_else(|| Failure::usage("this older server needs an offset or a time"))?;
+                trim_each(client, name, &partitions, point).await?
+            }
+            Err(error) => return Err(error.into()),
+        },
+    };
     warn_of_archive(client).await;
     let cells = |row: &TruncatedRow| vec![row.partition.to_string(), row.earliest.to_string()];
     output.result(&rows, || table(&["PARTITION", "EARLIEST"], rows.iter().map(cells)))
+}
+
+/// Asks one leader after the other. If one refuses, the partitions before it stay trimmed.
+async fn trim_each(
+    client: &Client,
+    stream: &str,
+    partitions: &[PartitionId],
+    point: TrimPoint,
+) -> Result<Vec<TruncatedRow>, Failure> {
+    let mut rows = Vec::new();
+    for &partition in partitions {
+        let earliest = client.trim_partition(stream, partition, point).await?;
+        rows.push(TruncatedRow { partition: partition.get(), earliest: earliest.get() });
+    }
+    Ok(rows)
 }
 
 /// Operators truncate to get rid of messages, so they have to know of the copies.

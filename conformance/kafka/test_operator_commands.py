@@ -184,6 +184,7 @@ def test_a_refused_truncation_removes_nothing(server):
     server.admin("streams", "create", "jobs", "--partitions=2")
     server.admin("publish", "jobs", "kept", "--partition=0", "--ack=all")
     assert "takes no fields" in post(server, "v1/streams/jobs/empty", {"partition": 1, "preview": True})
+    assert HTTP.post(f"{server.url}/v1/streams/jobs/empty", content="{preview:true}").status_code == 400
     producer = Producer(config(server, transactional_id="job"))
     producer.init_transactions(DEADLINE)
     producer.begin_transaction()
@@ -194,7 +195,7 @@ def test_a_refused_truncation_removes_nothing(server):
     assert len(server.shown("streams", "list", "--limit=1")) == 1
 
 
-def test_a_queue_that_reads_aborted_messages_starts_at_a_time_among_them(server):
+def test_a_time_counts_aborted_messages_for_a_queue_that_reads_them_and_for_a_truncation(server):
     server.create("jobs")
     producer = Producer(config(server, transactional_id="job"))
     producer.init_transactions(DEADLINE)
@@ -205,6 +206,9 @@ def test_a_queue_that_reads_aborted_messages_starts_at_a_time_among_them(server)
     wait_until(lambda: HTTP.get(f"{server.url}/v1/streams/jobs").json()["held_back"] == 0, "the marker")
     server.admin("queues", "create", "mail", "--streams=jobs", "--start=-1h", "--isolation=read_uncommitted")
     assert len(HTTP.post(f"{server.url}/v1/queues/mail/take?wait=10").json()["messages"]) == 1
+
+    server.admin("streams", "alter", "jobs", "--partitions=2")
+    assert [it["earliest"] for it in server.shown("streams", "truncate", "jobs", "--before=+1h", "--yes")] == [2, 0]
 
 
 @pytest.mark.parametrize(("servers", "killed"), [(1, 0), (3, 1)])

@@ -8,8 +8,6 @@ mod stream_description;
 mod stream_list;
 mod survey;
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
@@ -18,7 +16,7 @@ use liftbridge_auth::{Action, Kind};
 use liftbridge_gate::Need;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::group_changes::{MoveRequest, Moved};
 pub(crate) use self::survey::{Survey, summed};
@@ -125,8 +123,8 @@ async fn read<T: DeserializeOwned>(api: &Api, head: &Parts, body: Body) -> Resul
 async fn check_no_fields(api: &Api, head: &Parts, body: Body) -> Result<(), Refusal> {
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
     let body = body.read_small(Requester::of(head).gate_session()?, BODY_BYTES_MAX).await?;
-    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_slice(body.text()).unwrap_or_default();
-    if fields.is_empty() {
+    let without_blanks: Vec<u8> = body.text().iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    if matches!(&without_blanks[..], b"" | b"{}" | b"null") {
         return Ok(());
     }
     Err(Refusal::new(Code::BadBody, "this empties all partitions at once, and takes no fields: nothing was removed"))

@@ -3,6 +3,7 @@
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{Command, PartitionName, Rejection, TrimPartition};
+use liftbridge_types::LogPosition;
 
 use crate::broker::AdminCalls;
 use crate::errors::{SeekError, TrimStreamError};
@@ -29,6 +30,11 @@ impl AdminCalls<'_> {
         let mut trims = Vec::new();
         for planned in &mut moves {
             planned.from = Some(planned.log.start);
+            // A time removes all that is older, aborted messages too. The end spares the markers after the newest
+            // message, so that a Kafka group that has read everything stays inside of the log.
+            if let LogPosition::Time(_) = before {
+                planned.to = planned.to_among_aborted;
+            }
             if planned.log.splits_transaction_at(planned.to) {
                 return Err(TrimStreamError::NotDecided { partition: planned.partition });
             }

@@ -272,7 +272,7 @@ fn at(address: Option<&str>) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrimStreamError {
     /// The position was not found.
-    #[error(transparent)]
+    #[error("nothing was removed: {0}")]
     Position(#[from] SeekError),
     /// The servers keep their own state in it.
     #[error("this stream belongs to the servers")]

@@ -41,7 +41,7 @@ pub enum SeekError {
     #[error("the stream `{0}` is paused, so a dry run cannot look up a time: a read or the move itself resumes it")]
     Paused(StreamName),
     /// The ends of a partition are not known.
-    #[error("partition {partition} of stream `{stream}` has no leader that answers, so nothing was changed")]
+    #[error("partition {partition} of stream `{stream}` has no leader that answers")]
     NoLeader {
         /// The stream.
         stream: StreamName,

@@ -36,6 +36,7 @@ pub(crate) struct LinkController {
     links: Arc<Links>,
     link: Arc<Link>,
     remote: Arc<RemoteCluster>,
+    /// What the source has last said of itself. The streams are sorted by name, for a binary search.
     source: SourceDescription,
     last_describe: Option<LastDescribe>,
     /// The version here at which all streams were in line with `source`.
@@ -62,6 +63,7 @@ impl StatusEntries {
         &mut self.0.entry(stream.to_owned()).or_default().status
     }
 
+    /// Adds a finding. The stream keeps its worst state, and the facts of all findings.
     fn add(&mut self, stream: &str, status: CopyStatus) {
         let found = self.0.entry(stream.to_owned()).or_default();
         found.status.facts.extend(status.operator_fact());
@@ -176,6 +178,7 @@ impl LinkController {
         self.source.streams.get(self.source.streams.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
     }
 
+    /// Replaces what this server shows about the link. A state that has not changed keeps the time at which it began.
     fn publish_status(&self, entries: StatusEntries) {
         let now = self.links.local().now().as_nanos();
         let mut local_status = self.links.local_status.lock();

@@ -30,8 +30,11 @@ const PIECE_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX as usize;
 /// The channels need no bound: each slot sends two commands, and one more for each piece that the credit has allowed.
 #[derive(Debug)]
 enum SlotCommand {
+    /// Asks the source for a partition, whose pieces go to this channel.
     Want(CopyWant, UnboundedSender<ReceivedPiece>),
+    /// Ends the slot with this number.
     Stop(u64),
+    /// Gives back the credit for so many bytes.
     Release(u64),
 }
 
@@ -47,6 +50,7 @@ pub(crate) struct CopyCall {
 #[derive(Debug)]
 pub(crate) struct CallHealth {
     last_received_at: Mutex<Instant>,
+    /// Why the call has ended. It is empty while the call runs.
     failure: OnceLock<CopyStatus>,
 }
 
@@ -74,10 +78,12 @@ pub(crate) struct Slot {
 #[derive(Debug)]
 pub(crate) struct ReceivedPiece {
     pub(crate) piece: CopyPiece,
+    /// `None` once the credit is given back.
     commands: Option<UnboundedSender<SlotCommand>>,
 }
 
 impl CopyCall {
+    /// Starts the call in a task of its own. If it cannot connect, its slots get the error.
     pub(crate) fn begin(remote: &Arc<RemoteCluster>, address: &str) -> Self {
         let (commands, inbox) = unbounded_channel();
         let health = Arc::new(CallHealth::new());
@@ -106,6 +112,7 @@ impl CopyCall {
         self.health.failure.get().is_some()
     }
 
+    /// Adds a partition to the call, under a slot number that the call has not used before.
     pub(crate) fn want(&self, want: CopyWant) -> Slot {
         let number = self.last_slot.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, pieces) = unbounded_channel();
@@ -121,6 +128,7 @@ impl Slot {
         received.ok_or_else(|| self.health.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
     }
 
+    /// Whether pieces wait in this slot. The other partitions of the call lack their credit meanwhile.
     pub(crate) fn holds_credit(&self) -> bool {
         !self.pieces.is_empty()
     }
@@ -137,6 +145,7 @@ impl Drop for Slot {
 }
 
 impl ReceivedPiece {
+    /// Lets the source send as many bytes again. Only the first call counts.
     pub(crate) fn release(&mut self) {
         if let Some(commands) = self.commands.take()
             && !self.piece.batches.is_empty()
@@ -177,6 +186,7 @@ impl Drop for ReceivedPiece {
     }
 }
 
+/// The task that owns a call, and hands each piece to its slot.
 struct Receiver {
     remote: Arc<RemoteCluster>,
     commands: UnboundedSender<SlotCommand>,
@@ -251,6 +261,7 @@ impl Receiver {
         }
     }
 
+    /// Takes in one answer of the source. A slot gets a piece only when its last part has arrived.
     fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), CopyStatus> {
         if !piece.batches.is_empty() {
             // The source has dropped the rest of a piece whose slot was stopped.

@@ -39,6 +39,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_mins(1);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A round that waits for a replica keeps its memory. So it gives up after this time.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often one attempt follows a server of the source that names another leader.
 const REDIRECTS_MAX: usize = 2;
 /// About the most bytes that one partition commits at once.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -50,6 +51,7 @@ const MISSED_RANGES_MAX: usize = 16;
 pub(crate) struct Assignment {
     pub(crate) partition: PartitionId,
     pub(crate) epoch: LeaderEpoch,
+    /// `None` if this cluster has no link to the source's cluster.
     pub(crate) link: Option<Arc<Link>>,
     pub(crate) source: Arc<StoredSource>,
     pub(crate) source_partition: u32,
@@ -70,6 +72,7 @@ pub(crate) enum FetcherMode {
     Merge(ConflictPolicy),
 }
 
+/// The task that copies one partition of a source into a partition that is led here.
 pub(crate) struct Fetcher {
     pub(crate) links: Arc<Links>,
     pub(crate) stream: Arc<Stream>,
@@ -91,6 +94,7 @@ impl From<CopyStop> for CopyStatus {
 }
 
 impl Fetcher {
+    /// Makes attempts until it is dropped. The pause between them grows while they fail without copying anything.
     pub(crate) async fn run(self) {
         let mut pause = BACKOFF_MIN;
         self.stats.lock().on_new_fetcher();
@@ -144,12 +148,14 @@ impl Fetcher {
         }
     }
 
+    /// The inner error is the partition's answer, by which a merge knows that it has to compare its keys again.
     async fn append(&self, batches: Vec<CheckedBatch>) -> Result<Result<(), PublishError>, CopyStatus> {
         let agreed = &self.stream.agreed;
         let copier = self.links.local().copier(&agreed.name, agreed.id, self.assignment.partition).await?;
         timeout(APPEND_TIMEOUT, copier.append(batches)).await.map_err(|_| not_stored("a replica does not confirm it"))
     }
 
+    /// What the metadata has saved about the copy of this partition of the source.
     fn progress(&self) -> StoredFeed {
         let state = self.links.partition_state(&self.stream, self.assignment.partition);
         state.progress(self.assignment.source.identity, self.assignment.source_partition).cloned().unwrap_or_default()

@@ -25,6 +25,8 @@ pub(crate) struct Read {
     pub(crate) next: Offset,
 }
 
+/// Reads once from `start` on, and waits for the archive if necessary. Removed or damaged offsets are no error: `next`
+/// is behind them.
 pub(crate) async fn read(
     led: &LedPartition,
     start: Offset,
@@ -60,6 +62,7 @@ pub(crate) async fn mark_at(led: &LedPartition, offset: Offset) -> Result<Option
     Ok(batch_at(led, offset).await?.map(|batch| mark_in(&batch, offset)))
 }
 
+/// `None` if `end` is 0, or if the log no longer has the offset before it.
 pub(crate) async fn mark_before(led: &LedPartition, end: Offset) -> Result<Option<CopyMark>, CopyStatus> {
     let Some(last) = end.previous() else { return Ok(None) };
     mark_at(led, last).await

@@ -48,6 +48,7 @@ impl LocalStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct FetcherKey {
     pub(crate) stream: StreamId,
+    /// The identity of the stream in the source.
     pub(crate) identity: i64,
     pub(crate) source_partition: u32,
 }
@@ -75,10 +76,13 @@ impl Phase {
 #[derive(Debug)]
 pub(crate) struct FetcherStats {
     phase: Phase,
+    /// When the present state began.
     since: Timestamp,
     /// The call that brings its pieces.
     call: Option<Arc<CallHealth>>,
+    /// The last known end of the partition in the source.
     pub(crate) source_end: Offset,
+    /// The source's offset at which the copy goes on.
     next: Offset,
     /// Whether the source's end was noted since the last stored piece.
     is_end_saved: bool,
@@ -86,7 +90,9 @@ pub(crate) struct FetcherStats {
     behind_since: Option<Timestamp>,
     pub(crate) copied_bytes: u64,
     pub(crate) missed_offsets: u64,
+    /// How many records of the source have lost against a local write.
     pub(crate) conflicts: u64,
+    /// How often a running copy has stopped, other than for a switch or a takeover.
     restarts: u64,
     server_index: usize,
     rate: WindowedValue,
@@ -96,6 +102,7 @@ pub(crate) struct FetcherStats {
 /// A number for the present span of time, and for the one before.
 #[derive(Debug, Default)]
 struct WindowedValue {
+    /// The number of the present span, counted from 1970.
     number: u128,
     previous: u64,
     current: u64,
@@ -154,6 +161,7 @@ impl FetcherStats {
         self.call = Some(Arc::clone(call));
     }
 
+    /// How long the source has sent nothing. It is zero up to `SILENCE_THRESHOLD`, and without a call.
     fn silence(&self) -> Duration {
         self.call.as_ref().map(|call| call.silence()).filter(|silence| *silence > SILENCE_THRESHOLD).unwrap_or_default()
     }
@@ -210,6 +218,7 @@ impl FetcherStats {
         }
     }
 
+    /// Returns the lag in milliseconds, and notes it if it is the worst of the day.
     fn measure_lag(&mut self, now: Timestamp) -> u64 {
         let lag = self.behind_since.map(|since| now.since(since)).unwrap_or_default().max(self.silence());
         let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);

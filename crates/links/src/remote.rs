@@ -23,20 +23,25 @@ use crate::stored::Link;
 /// How long a question may take. It shares a slow link with the batches.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// This server's connections to the source of one link. Its fetchers and its link controller share them.
 #[derive(Debug)]
 pub(crate) struct RemoteCluster {
     /// Empty before the first contact.
     pub(crate) cluster_id: String,
     address: LinkAddress,
+    /// Where the link's certificates and login are. `None` without `links.directory`.
     folder: Option<PathBuf>,
+    /// The credit that the calls of all links on this server divide among them.
     bytes_max: u64,
     /// The calls of all links, and of this one.
     all_calls: Arc<AtomicUsize>,
     own_calls: AtomicUsize,
+    /// The `Copy` calls, by the address of the source's server.
     calls: Mutex<HashMap<String, CopyCall>>,
     /// The server for questions. After a failure it is the next one.
     server_index: AtomicUsize,
     client: Mutex<Option<Arc<dyn SourceServer>>>,
+    /// `None` means gRPC.
     dialer: Option<Arc<dyn Dialer>>,
 }
 
@@ -85,10 +90,12 @@ impl RemoteCluster {
         self.server(self.server_index.load(Ordering::Relaxed))
     }
 
+    /// The address of a server of the source. A `--route` goes before the one that it advertises.
     pub(crate) fn route(&self, server: &str, advertised: String) -> String {
         self.address.routes.get(server).cloned().unwrap_or(advertised)
     }
 
+    /// The text of a file in the link's folder. `None` if there is no such file or folder.
     fn file(&self, name: &str) -> Result<Option<String>, CopyStatus> {
         let Some(path) = self.folder.as_ref().map(|folder| folder.join(name)) else { return Ok(None) };
         match std::fs::read_to_string(&path) {
@@ -102,6 +109,8 @@ impl RemoteCluster {
         }
     }
 
+    /// Prepares a client with the link's files. Unless the link has `--plaintext`, it uses TLS outside of loopback, and
+    /// wherever it has certificates. A `login` goes before a `token`.
     pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, CopyStatus> {
         let mut builder = Client::builder([address]);
         let authority = self.file("ca.pem")?;
@@ -206,6 +215,7 @@ impl RemoteCluster {
         self.own_calls.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// One call's equal part of the server's credit and of the link's rate.
     pub(crate) fn call_limits(&self) -> CallLimits {
         let all = self.all_calls.load(Ordering::Relaxed).max(1) as u64;
         let own = self.own_calls.load(Ordering::Relaxed).max(1) as u64;

@@ -27,6 +27,7 @@ pub(crate) const PATTERNS_MAX: usize = 256;
 /// The most bytes of such a pattern. Any name fits with a `*` on each side of each character.
 const PATTERN_BYTES_MAX: usize = 512;
 
+/// The names under which the kinds of positions travel between clusters.
 const KINDS: [(PositionKind, &str); 3] =
     [(PositionKind::Cursor, "cursor"), (PositionKind::Kafka, "kafka"), (PositionKind::Queue, "queue")];
 
@@ -74,6 +75,7 @@ impl Links {
         })
     }
 
+    /// Fails until this server is ready, and the cluster has the feature level for links.
     pub(crate) fn check_ready(&self) -> Result<(), LinkError> {
         self.broker.ready().map_err(LinkError::Unavailable)?;
         self.local().check_level()

@@ -62,6 +62,8 @@ impl State {
         self >= Self::Missed
     }
 
+    /// This state with a text for operators. A source that is gone or was created again is only a warning, because a
+    /// user can cause that with its own stream.
     pub(crate) fn because(self, detail: impl Display) -> CopyStatus {
         let severity = match self {
             Self::SourceGone | Self::Recreated => Severity::Warning,

@@ -106,6 +106,7 @@ fn needs_operator(status: &LinkedStreamStatus) -> bool {
     status.is_degraded || !status.state.is_empty() && State::from_name(&status.state).needs_operator()
 }
 
+/// A row without a state or counts. Its link is empty if none leads to `source`.
 fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> LinkedStreamStatus {
     let link = source.and_then(|source| links.iter().find(|link| link.stored.cluster_id == source.cluster_id));
     let kind = match (&stream.stored.mirrored, stream.stored.merged.is_empty()) {
@@ -129,6 +130,7 @@ fn entry_of(status: CopyStatus, mut row: LinkedStreamStatus) -> StatusEntry {
 }
 
 impl Links {
+    /// The rows of this server. Only the controller adds what the metadata says, so the cluster's sum has that once.
     fn local_table(&self) -> StatusTable {
         let links = self.links();
         let streams = self.linked_streams();
@@ -317,6 +319,7 @@ impl Links {
     }
 }
 
+/// Adds to the detail what an operator can do, and gives a kind to a row that has none.
 fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
     let remedy = match (State::from_name(&row.state), row.kind.as_str()) {
         (State::Missed, _) => "Run `links accept`",

@@ -16,6 +16,7 @@ use crate::rules::gaps;
 /// How often a change is made anew because another one came first.
 const ATTEMPTS_MAX: usize = 8;
 
+/// A link as it was read from the metadata. A change holds only if `version` is still the present one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Link {
     pub(crate) name: String,
@@ -107,6 +108,7 @@ impl PartitionState {
         self.stored.compared_after == stream.stored.source_changes
     }
 
+    /// What is saved about one partition of the source with this identity. `None` if nothing is saved yet.
     pub(crate) fn progress(&self, identity: i64, partition: u32) -> Option<&StoredFeed> {
         self.stored.feeds.iter().find(|it| (it.identity, it.partition) == (identity, partition))
     }

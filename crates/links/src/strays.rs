@@ -38,6 +38,7 @@ struct UnpackedStrays {
 }
 
 impl UnpackedStrays {
+    /// Unpacks whole batches until the part is large enough. Fails if the caller has no memory for them.
     fn first_of(mut rest: Bytes, mut memory: Claim) -> Result<Self, LinkError> {
         let mut records = Vec::new();
         let mut unpacked_bytes = 0;
@@ -65,6 +66,7 @@ struct Strays {
 }
 
 impl Links {
+    /// The strays that the metadata lists for all partitions. Retention may have removed some of them since.
     pub(crate) fn stray_ranges(&self, stream: &Stream) -> Vec<PartitionSpan> {
         stream.agreed.numbered_partitions().flat_map(|(id, _)| self.partition_state(stream, id).stored.strays).collect()
     }
@@ -145,6 +147,7 @@ impl Links {
         Ok(())
     }
 
+    /// Reads the first strays of `range`. A read that gets no further fails, or `move_strays` would repeat it forever.
     async fn read_strays(&self, stream: &Stream, range: &PartitionSpan) -> Result<Strays, LinkError> {
         let partition = PartitionId::new(range.partition).ok_or(LinkError::Stale)?;
         let fetch = Fetch {
@@ -163,6 +166,7 @@ impl Links {
         Ok(Strays { partition, records: found.records, next: found.next.get() })
     }
 
+    /// Has the present source publish the strays, and returns when they are committed there.
     async fn send_strays(&self, stream: &Stream, Strays { partition, records, .. }: Strays) -> Result<(), LinkError> {
         let id_prefix = id_prefix(stream, partition);
         let Some(source) = &stream.stored.mirrored else {

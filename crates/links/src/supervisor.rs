@@ -77,6 +77,7 @@ impl Links {
         }
     }
 
+    /// Returns one link controller for each of `links`. The other running ones end, and their status is forgotten.
     fn reconcile_controllers(self: &Arc<Self>, mut running: Controllers, links: &[Arc<Link>]) -> Controllers {
         self.local_status.lock().entries.retain(|name, _| links.iter().any(|link| link.name == *name));
         let mut wanted = Controllers::new();
@@ -87,6 +88,8 @@ impl Links {
         wanted
     }
 
+    /// Returns the fetchers that the metadata asks of this server. A running one stays only if its assignment is the
+    /// same.
     fn reconcile_fetchers(self: &Arc<Self>, mut running: Fetchers, links: &[Arc<Link>]) -> Fetchers {
         let streams = self.linked_streams();
         let now = self.local().now();

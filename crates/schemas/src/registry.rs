@@ -88,6 +88,7 @@ pub struct Registry {
     /// By subject. `None` has the defaults.
     configs: BTreeMap<Option<String>, Config>,
     modes: BTreeMap<Option<String>, Mode>,
+    /// The ids by the hash `same` of their schemas. An import can give one schema several ids.
     by_hash: BTreeSet<(Hash, i32)>,
     by_guid: BTreeSet<(u128, i32)>,
     /// The versions of each id, and the ids that refer to each version.

@@ -279,6 +279,7 @@ impl LinkCalls<'_> {
         Ok(())
     }
 
+    /// Creates or changes a queue with the source's settings, and lets it begin at `offsets` in this stream.
     async fn store_queue_positions(
         self,
         link: &str,

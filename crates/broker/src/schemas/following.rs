@@ -71,6 +71,7 @@ impl SchemaCalls<'_> {
         round.failure.clone().map_or(Ok(()), Err)
     }
 
+    /// Reads the new records into the copy, and tells the waiting requests the outcome.
     async fn run_round(self) {
         let copy = &self.node.schemas.copy;
         let number = copy.begun.fetch_add(1, Ordering::SeqCst) + 1;

@@ -33,6 +33,7 @@ pub(super) enum Freshness {
     Recent,
 }
 
+/// Finds the schemas of one request, first among its own answers and then in the server's cache.
 #[derive(Clone, Debug)]
 pub(super) struct Lookups {
     pub(super) broker: Broker,
@@ -180,6 +181,7 @@ impl SchemaLookup for Lookups {
     }
 }
 
+/// Hides the schemas that a publisher may not read, where its messages choose their subject.
 struct ForPublisher<'a> {
     lookups: &'a Lookups,
     rule: Option<&'a PartRule>,

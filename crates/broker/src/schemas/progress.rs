@@ -14,7 +14,9 @@ use crate::streams::CheckResult;
 #[derive(Debug, Default)]
 pub(crate) struct CheckProgress {
     pub(super) refused: Vec<RefusedMessage>,
+    /// The schemas that must be looked up before the check is repeated.
     pub(super) needs: BTreeSet<SchemaName>,
+    /// The number of messages for each `CheckResult`.
     pub(super) counts: [u64; CheckResult::NAMES.len()],
     /// Why the first counted message does not fit.
     pub(super) counted: Option<String>,

@@ -48,6 +48,7 @@ pub(super) struct LookupRequest {
 struct Snapshot {
     view: View,
     end: Offset,
+    /// Whether this server has read `__schemas` to its end at least once.
     is_loaded: bool,
 }
 
@@ -151,6 +152,7 @@ impl<'a> SchemaCalls<'a> {
         answer.unwrap_or_else(|error| Err(error.to_string())).map_err(|reason| Code::Unavailable.because(reason))
     }
 
+    /// Answers from this server's copy of the cluster's registry, and caches the answer.
     async fn own_answer(
         self,
         LookupRequest { name, needs_fresh, owner, deadline }: LookupRequest,

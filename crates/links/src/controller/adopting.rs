@@ -16,6 +16,7 @@ use crate::rules::settings;
 use crate::stored::Stream;
 
 const DEFAULT_REPLICAS: u32 = 3;
+/// The most sources that one compacted stream merges.
 const COMPACTED_MERGES_MAX: usize = 16;
 /// For how long a stream of conflicts or strays recognises a message that comes again.
 const SIDE_STREAM_WINDOW: Duration = Duration::from_mins(10);
@@ -29,6 +30,7 @@ pub(crate) struct MatchedStream<'a> {
 }
 
 impl MatchedStream<'_> {
+    /// The name here. In the text of `--as`, a `%` stands for the name in the source.
     pub(crate) fn local_name(&self) -> String {
         if self.options.rename.is_empty() {
             self.stream.name.clone()
@@ -166,6 +168,8 @@ impl Links {
         changed.await.map(drop)
     }
 
+    /// The command that creates a stream with the source's partitions and settings. Fails if its name, its schema check
+    /// or its encryption does not fit this cluster.
     fn new_stream(&self, name: &str, matched: MatchedStream<'_>) -> Result<CreateStream, LinkError> {
         let theirs = matched.settings()?;
         let options = matched.options;

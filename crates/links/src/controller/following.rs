@@ -72,6 +72,7 @@ impl LinkController {
         outcomes
     }
 
+    /// Gives a mirror the added partitions, the settings and the generation of its source.
     async fn follow_mirror(&self, own: &Stream, source: &SourceStream) -> Result<(), CopyStatus> {
         let links = &self.links;
         let agreed = &own.agreed;

@@ -38,12 +38,15 @@ pub(super) enum SyncMode {
 /// What a link controller remembers between its rounds.
 #[derive(Default)]
 pub(super) struct PositionSync {
+    /// It has the digest of `theirs`, so the source sends positions only if they have changed.
     request: PositionsRequest,
     theirs: Vec<Positions>,
     own: Vec<Positions>,
     /// Whether all of theirs are stored as they are.
     is_synced: bool,
+    /// When positions were last copied without an error.
     at: Option<Instant>,
+    /// When the positions of a queue were last stored.
     queues_at: Option<Instant>,
     /// The groups that have members here, by stream.
     active_groups: BTreeSet<(String, String)>,
@@ -55,9 +58,11 @@ struct MirrorPositions<'a> {
     source: &'a str,
     own: Vec<&'a Positions>,
     logs: &'a Logs,
+    /// Whether queues are due in this round.
     takes_queues: bool,
 }
 
+/// A group as `KIND/NAME`, which is its form in the status and in the metadata.
 fn label(positions: &Positions) -> String {
     format!("{}/{}", kind_name(positions.kind), positions.name)
 }
@@ -95,6 +100,7 @@ impl LinkController {
         Ok(())
     }
 
+    /// Reads the positions of both clusters. Stores the source's if either side has changed, or some were left over.
     async fn copy_changed(&mut self, streams: &[Stream], mode: SyncMode) -> Result<(), CopyStatus> {
         let cluster_id = self.links.broker.cluster_id();
         let has_newer = |own: &Stream, source_cluster: &str| match own.stored.handover {
@@ -139,6 +145,8 @@ impl LinkController {
         Ok(())
     }
 
+    /// Stores the source's positions in those partitions of the mirrors that agree with the source. Each mirror comes
+    /// with its name in the source.
     async fn store_all(&mut self, mirrors: &[(&Stream, String)], mode: SyncMode) -> Result<(), CopyStatus> {
         let own = self.positions.own.clone();
         let read = mirrors.iter().filter(|(_, source)| self.positions.theirs.iter().any(|it| it.stream == *source));
@@ -166,6 +174,7 @@ impl LinkController {
         Ok(())
     }
 
+    /// Stores the positions of the groups that `--groups` chooses. A group with members here is left alone.
     async fn store(
         &mut self,
         MirrorPositions { stream, source, own, logs, takes_queues }: MirrorPositions<'_>,

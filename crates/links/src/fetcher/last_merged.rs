@@ -63,6 +63,7 @@ impl LastMerged {
         Ok(None)
     }
 
+    /// The last offset of the batch, if this merge has stored it under any of its producer ids.
     fn in_batch(batch: &Batch, producer: ProducerId) -> Option<Self> {
         if !batch.is_merged() {
             return None;

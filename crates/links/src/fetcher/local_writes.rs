@@ -16,6 +16,7 @@ use crate::state::{CopyStatus, waiting};
 /// Fewer offsets are read faster than a time is found.
 const OFFSETS_WORTH_A_SEARCH: u64 = 4096;
 
+/// An index of the keys in this log, which one merge brings up to date before each append.
 pub(super) struct LocalWrites<'a> {
     pub(super) index: KeyIndex,
     /// The index has seen the log up to here.
@@ -71,6 +72,7 @@ impl<'a> LocalWrites<'a> {
         Ok(())
     }
 
+    /// Drops an index that has only this round's keys, because it would miss the conflicts of the next round.
     pub(super) fn end_round(&mut self) {
         if self.wanted.take().is_some() {
             self.index = KeyIndex::default();
@@ -78,6 +80,7 @@ impl<'a> LocalWrites<'a> {
         }
     }
 
+    /// Indexes the records that have a key. Those of this merge are left out, because they come in the source's order.
     fn add(&mut self, batch: &Batch) -> Result<(), CopyStatus> {
         let stamp = if batch.is_merged() { batch.header().producer } else { None };
         let producer = stamp.map_or(self.own, |stamp| ProducerId::stored(stamp.id));

@@ -63,6 +63,7 @@ impl Fetcher {
         Ok(())
     }
 
+    /// Only a mismatch makes the partition `refused`. After another error, such as an outage of the registry, it waits.
     fn failed_check(&self, offset: Offset, error: PublishError) -> CopyStatus {
         let PublishError::Schema { reason } = error else { return not_stored(error) };
         let partition = self.assignment.source_partition;

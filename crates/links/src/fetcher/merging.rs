@@ -29,6 +29,7 @@ const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_SAVE_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a round that a publisher has overtaken waits for that commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(20);
+/// How long an open transaction here may hold up a round before the attempt ends as `waiting`.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The search for the last incarnation ends after so many in a row that have stored nothing, and before ids repeat.
 const EMPTY_INCARNATIONS_MAX: u32 = 4;
@@ -41,13 +42,16 @@ struct Merge<'a> {
     fetcher: &'a Fetcher,
     led: &'a LedPartition,
     link: &'a str,
+    /// The id in the stamps of the merged batches.
     producer: ProducerId,
     conflicts: ConflictPolicy,
+    /// `None` with `--conflicts all`, which compares no keys.
     local_writes: Option<LocalWrites<'a>>,
     /// The offset in the source of the last message that is stored.
     after: Option<Offset>,
     /// All before this offset of the source is stored, or has nothing to store.
     next: Offset,
+    /// The mark of the source's offset before `next`, if it is known.
     mark: Option<CopyMark>,
 }
 
@@ -177,6 +181,7 @@ enum Appended {
 }
 
 impl Merge<'_> {
+    /// Stores one round after the other, until something fails.
     async fn copy(&mut self, mut slot: Slot, mut first: ReceivedPiece) -> Result<Infallible, CopyStatus> {
         let fetcher = self.fetcher;
         let mut saved_at = Instant::now();
@@ -192,6 +197,7 @@ impl Merge<'_> {
         }
     }
 
+    /// Verifies and stores the pieces in their order, and records the offsets that the source has lost.
     async fn store_round(&mut self, pieces: &[ReceivedPiece]) -> Result<(), CopyStatus> {
         let mut batches = Vec::new();
         let mut end = self.next;
@@ -291,6 +297,8 @@ impl Merge<'_> {
         Ok(Timestamp::MAX)
     }
 
+    /// Appends the records that are not stored yet and lose no conflict. `since` is the first origin time, and later
+    /// times than `latest` are lowered to it.
     async fn try_to_store(
         &mut self,
         batches: &[Batch],

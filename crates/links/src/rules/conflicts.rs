@@ -14,8 +14,11 @@ const KEY_BYTES: usize = 128;
 /// What a merge does with two records of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConflictPolicy {
+    /// Both are stored.
     All,
+    /// The later one wins, and a loser that arrives is not stored.
     Latest,
+    /// The same, and the loser goes to `STREAM.conflicts`.
     Report,
 }
 
@@ -43,6 +46,7 @@ pub(crate) fn producer_of(identity: i64, partition: u32, incarnation: u32) -> Pr
     )
 }
 
+/// How often the merge with this id has begun anew after a parting, modulo 256.
 pub(crate) fn incarnation_of(producer: ProducerId) -> u32 {
     u32::try_from(producer.get() % (1 << INCARNATION_BITS)).unwrap_or_default()
 }
@@ -52,6 +56,7 @@ pub(crate) fn incarnation_of(producer: ProducerId) -> u32 {
 pub(crate) struct Version {
     /// When the cluster in which the record was published has stored it.
     time: Timestamp,
+    /// Stands for the partition in which the record was published. It decides between equal times.
     origin: u64,
 }
 
@@ -64,6 +69,7 @@ impl Version {
         self.time
     }
 
+    /// Whether the record was published in the partition that `producer` stands for, before or after any parting.
     pub(crate) fn is_from(self, producer: ProducerId) -> bool {
         self.origin == producer.get() >> INCARNATION_BITS
     }
@@ -82,6 +88,7 @@ pub(crate) struct LocalWrite {
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
     local_writes: HashMap<Box<[u8]>, LocalWrite>,
+    /// About the memory of the index.
     bytes: usize,
 }
 

@@ -8,6 +8,7 @@ pub(crate) const WINDOW_BYTES_MIN: u64 = 64 * 1024;
 pub(crate) const WINDOW_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The window is what has arrived within this time: a long round trip, and two seconds.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(2500);
+/// Arrivals within this time share one entry, which bounds the number of entries.
 const BUCKET: Duration = Duration::from_millis(100);
 
 /// The receiver's account of one call. All counts are sums from its start.
@@ -22,6 +23,7 @@ pub(crate) struct Credit {
     paid_until: Duration,
 }
 
+/// The bytes of one `BUCKET`. Its time counts from the start of the call.
 #[derive(Debug)]
 struct Arrival {
     at: Duration,

@@ -28,9 +28,11 @@ use crate::rules::{gaps, marks};
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::Stream;
 
+/// How often the caller gets an empty piece, by which it tells an idle source from a lost one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The most bytes of one answer. On a slow link, the caller hears of the source after each.
 const PART_BYTES_MAX: usize = 64 * 1024;
+/// The most partitions of one call.
 const SLOTS_MAX: usize = 100_000;
 /// How long a read waits for its memory. Then the link's status gets the reason.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,10 +50,12 @@ struct Sender {
     caller: Caller,
     answers: PieceSender,
     compresses: bool,
+    /// How many bytes of batches the caller has allowed since the call began. It never falls.
     credit: watch::Sender<u64>,
     send_state: Mutex<SendState>,
 }
 
+/// What a call has used of its credit and of the caller's quota. The partition that locks it has the turn.
 struct SendState {
     sent_bytes: u64,
     meter: Meter,
@@ -196,6 +200,8 @@ impl Sender {
         let _ = self.answers.send(Ok(CopyPiece { slot, stop: Some(stop), ..CopyPiece::default() })).await;
     }
 
+    /// Finds where the copy begins, and sends the decided messages from there on. Offsets that the log no longer has
+    /// travel as a piece without batches.
     async fn follow(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<Infallible, CopyStop> {
         let (stream, led) = self.find(want, allowed)?;
         let mut next = match want.after_time {
@@ -222,6 +228,8 @@ impl Sender {
         }
     }
 
+    /// The wanted partition, if it is led here and its stream is still the same. If another server leads it, the error
+    /// names that one.
     #[expect(clippy::result_large_err, reason = "it runs once for each partition of a call")]
     fn find(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<(Stream, LedPartition), CopyStop> {
         self.links.check_ready().map_err(CopyStatus::from)?;
@@ -290,6 +298,8 @@ impl Sender {
         }
     }
 
+    /// A piece for these offsets, still without batches. It also tells where the log ends, and whether that end is
+    /// final.
     fn piece(
         &self,
         want: &CopyWant,
@@ -399,6 +409,8 @@ struct OutgoingBatches {
 }
 
 impl OutgoingBatches {
+    /// Takes the offsets from `start` on, up to the first lost ones. Those need a piece of their own, because the
+    /// caller knows a loss by a piece without batches.
     fn of(batches: &[Batch], start: Offset, want: &CopyWant) -> Result<Self, BatchError> {
         let room = batches.iter().map(|batch| batch.bytes().len()).sum();
         let mut all = Self { bytes: Vec::with_capacity(room), end: start, message_count: 0, is_compressed: true };

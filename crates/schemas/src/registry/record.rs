@@ -63,6 +63,7 @@ impl RecordContent {
         Record { key, value: json.map_or_else(Vec::new, |json| [&[FORMAT], json.to_string().as_bytes()].concat()) }
     }
 
+    /// `None` if the record is malformed, or has an unknown kind or format.
     pub(super) fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
         let key = str::from_utf8(key).ok()?;
         let (kind, rest) = key.split_once('/').map_or((key, None), |(kind, rest)| (kind, Some(rest)));

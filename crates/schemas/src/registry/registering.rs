@@ -68,6 +68,8 @@ impl Registry {
         Ok(bundle)
     }
 
+    /// Compiles and hashes a schema in the form in which it would be stored. A reference to the latest version gets
+    /// that version's number.
     pub(super) fn candidate(&self, asked: &Registration) -> Result<Candidate, RegistryError> {
         let mut definition = asked.definition.clone();
         for target in definition.references.iter_mut().map(|it| &mut it.target).filter(|it| it.version == 0) {
@@ -154,10 +156,12 @@ impl Registry {
         Ok(conflicts)
     }
 
+    /// A deleted version keeps its number until it is deleted permanently.
     fn next_version(&self, subject: &str) -> u32 {
         self.entries(subject, Deleted::Included).next_back().map_or(1, |last| last.at.version.saturating_add(1))
     }
 
+    /// Decides on the records for a new version. The schema gets a record only if the registry lacks it under that id.
     pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
         let candidate = self.candidate(asked)?;
         let subject = asked.subject.as_str();

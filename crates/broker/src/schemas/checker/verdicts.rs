@@ -93,6 +93,7 @@ impl SchemaChecker {
         }
     }
 
+    /// Decides whether a message that has not passed is refused, is stored all the same, or waits for a lookup.
     #[cold]
     pub(super) fn note_error(&self, progress: &mut CheckProgress, index: u32, error: ValidateError) {
         // Only a real outage counts. Otherwise a client could skip the check by using up one of its own limits.

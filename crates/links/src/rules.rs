@@ -4,6 +4,7 @@ pub(crate) mod conflicts;
 pub(crate) mod credit;
 pub(crate) mod gaps;
 pub(crate) mod marks;
+pub(crate) mod objections;
 pub(crate) mod positions;
 pub(crate) mod roles;
 pub(crate) mod settings;

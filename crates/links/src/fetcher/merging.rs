@@ -21,6 +21,7 @@ use crate::copy_call::{ReceivedPiece, Slot};
 use crate::facts::Cause;
 use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, incarnation_of, producer_of};
 use crate::rules::marks::mark_in;
+use crate::rules::objections;
 use crate::state::{CopyStatus, State, waiting};
 
 /// How far the source's clock may be ahead.
@@ -280,16 +281,11 @@ impl Merge<'_> {
             if saved.accepted == clock {
                 return Ok(here.now());
             }
-            self.fetcher.update_progress(|progress| clock.clone_into(&mut progress.objection)).await?;
+            self.fetcher.update_progress(objections::raise_clock).await?;
             return Err(State::Clock.because_of(Cause::ClockAhead { theirs, own: here.now() }));
         }
         if saved.objection == clock || saved.accepted == clock {
-            self.fetcher
-                .update_progress(|progress| {
-                    progress.objection.clear();
-                    progress.accepted.clear();
-                })
-                .await?;
+            self.fetcher.update_progress(objections::clear_clock).await?;
         }
         while theirs >= here.now() {
             sleep(theirs.since(here.now()).clamp(Duration::from_millis(1), CLOCK_LEAD_MAX)).await;

@@ -55,7 +55,7 @@ pub(crate) enum Command {
     Streams(streams::StreamsCommand),
     /// Publish messages: one, or one for each line of a file or of standard input.
     #[command(visible_alias = "produce")]
-    Publish(publish::PublishArguments),
+    Publish(Box<publish::PublishArguments>),
     /// Read messages from a stream.
     #[command(visible_alias = "consume")]
     Subscribe(subscribe::SubscribeArguments),
@@ -146,7 +146,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
     let mut output = Output::new(format);
     match command {
         Command::Streams(command) => streams::run(command, &connection.connect().await?, &mut output).await,
-        Command::Publish(command) => publish::run(command, &connection, &mut output).await,
+        Command::Publish(command) => publish::run(*command, &connection, &mut output).await,
         Command::Subscribe(command) => subscribe::run(command, &connection, &mut output).await,
         Command::Export(command) => export::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,

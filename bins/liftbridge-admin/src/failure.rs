@@ -10,6 +10,7 @@ use liftbridge_client::{
     RemoveMemberError, RouteError, SchemaError, SubscribeError, TransactionError, TrimError,
 };
 use liftbridge_log_tools::ToolError;
+use liftbridge_types::InvalidSettingValue;
 use thiserror::Error;
 
 use crate::output::printable;
@@ -106,6 +107,8 @@ pub(crate) enum Failure {
     NoSuchGroup { group: String },
     #[error("group `{group}` has no position there")]
     NoPositions { group: String },
+    #[error("--{name} cannot have this value: {reason}")]
+    RefusedSetting { name: &'static str, reason: InvalidSettingValue },
     #[error("{partition} ends at offset {end}: there is no message {offset} yet")]
     BeyondEnd { partition: PartitionName, offset: Offset, end: Offset },
     #[error("{partition} is paused, and a time can be looked up only when it is not")]

@@ -23,7 +23,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, InvalidDuration> {
 }
 
 /// Tells the user when a capital letter makes months of what may be meant as minutes.
-pub(crate) fn warn_of_months(text: &str) {
+fn warn_of_months(text: &str) {
     if text.trim_end().ends_with('M') {
         // If standard error is closed, there is no user to tell.
         let _ = writeln!(io::stderr(), "`{}` counts months: minutes have a small `m`", printable(text));

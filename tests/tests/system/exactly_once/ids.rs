@@ -55,7 +55,7 @@ async fn an_id_is_forgotten_after_the_window_and_with_a_truncation() {
     run(&server, "streams alter orders --duplicate-window 0").await;
     assert_eq!(send_all(&server, [with_id("b"), with_id("b")]).await, [Stored(3), Stored(4)]);
     let too_long = admin(&server, &["streams", "alter", STREAM, "--duplicate-window", "25h"]).await;
-    assert!(too_long.stderr.contains("at most 24h"), "{too_long:?}");
+    assert!(too_long.code == 1 && too_long.stderr.contains("at most 24h"), "{too_long:?}");
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ struct ChangedView<'a> {
 }
 
 pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let mut settings = arguments.settings;
+    let mut settings = arguments.settings.check()?;
     for setting in arguments.unset {
         settings.changes.reset(setting);
     }

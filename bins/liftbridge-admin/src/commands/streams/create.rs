@@ -41,7 +41,8 @@ struct CreatedView<'a> {
 }
 
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let CreateArguments { name, subject, group, partitions, replication_factor, mut settings } = arguments;
+    let CreateArguments { name, subject, group, partitions, replication_factor, settings } = arguments;
+    let mut settings = settings.check()?;
     let name = name.get();
     let is_checked = settings.has_checks();
     let checks = settings.take_configs();
@@ -132,7 +133,13 @@ mod tests {
         ];
         let settings = |value: &str| {
             let line = limits.iter().flat_map(|limit| [*limit, value]);
-            CommandLine::try_parse_from(["create"].into_iter().chain(line)).unwrap().settings.changes.set
+            CommandLine::try_parse_from(["create"].into_iter().chain(line))
+                .unwrap()
+                .settings
+                .check()
+                .unwrap()
+                .changes
+                .set
         };
         assert_eq!(settings("-1"), settings("0"));
         assert_eq!(settings("0").retention_max_messages, Some(0));

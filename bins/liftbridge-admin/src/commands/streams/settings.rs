@@ -1,19 +1,40 @@
 //! The flags of `streams create` and `streams alter`: one for each row of the table of stream settings.
 
 use clap::builder::{PossibleValuesParser, ValueParser};
-use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use liftbridge_client::CheckChanges;
 use liftbridge_types::{InvalidSettingValue, SettingChanges, SettingDefinition, SettingSection};
 
+use crate::failure::Failure;
 use crate::values;
 
 #[derive(Debug, Default)]
 pub(super) struct SettingArguments {
+    given: Vec<GivenSetting>,
+}
+
+#[derive(Debug)]
+struct GivenSetting {
+    setting: &'static SettingDefinition,
+    text: String,
+}
+
+/// The changes that the flags mean.
+pub(super) struct CheckedSettings {
     pub(super) changes: SettingChanges,
 }
 
 impl SettingArguments {
+    pub(super) fn check(self) -> Result<CheckedSettings, Failure> {
+        let mut changes = SettingChanges::default();
+        for GivenSetting { setting, text } in self.given {
+            changes.assign(setting, &text).map_err(|reason| Failure::RefusedSetting { name: setting.name, reason })?;
+        }
+        Ok(CheckedSettings { changes })
+    }
+}
+
+impl CheckedSettings {
     /// Whether a check against schemas changes.
     pub(super) fn has_checks(&self) -> bool {
         SettingDefinition::all().any(|it| it.section == SettingSection::SchemaChecks && it.is_in(&self.changes.set))
@@ -29,9 +50,10 @@ impl SettingArguments {
 
 fn flag(setting: &'static SettingDefinition) -> Arg {
     let check = move |text: &str| -> Result<String, InvalidSettingValue> {
-        SettingChanges::default().assign(setting, text)?;
-        if setting.kind.is_duration() {
-            values::warn_of_months(text);
+        // A duration above its limit is no mistake of usage. `SettingArguments::check` refuses it, with exit code 1.
+        let is_duration = setting.kind.is_duration() && values::duration(text).is_ok();
+        if !is_duration {
+            SettingChanges::default().assign(setting, text)?;
         }
         Ok(text.to_owned())
     };
@@ -72,7 +94,7 @@ impl FromArgMatches for SettingArguments {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for setting in SettingDefinition::all() {
             if let Some(text) = matches.get_one::<String>(setting.name) {
-                self.changes.assign(setting, text).map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, error))?;
+                self.given.push(GivenSetting { setting, text: text.clone() });
             }
         }
         Ok(())

@@ -89,11 +89,10 @@ impl Fetcher {
         let is_first_contact = want.from_start || want.after_time.is_some();
         let (slot, first) = match self.open(want).await.map_err(CopyStatus::from) {
             Err(status) if status.state == State::Parted => {
-                let parted = State::Parted.name();
-                if saved.accepted == parted {
+                if saved.accepted == State::Parted.name() {
                     return self.start_new_incarnation(mark).await;
                 }
-                self.update_progress(|progress| parted.clone_into(&mut progress.objection)).await?;
+                self.update_progress(|progress| objections::raise(progress, State::Parted)).await?;
                 return Err(status);
             }
             opened => opened?,
@@ -281,7 +280,7 @@ impl Merge<'_> {
             if saved.accepted == clock {
                 return Ok(here.now());
             }
-            self.fetcher.update_progress(objections::raise_clock).await?;
+            self.fetcher.update_progress(|progress| objections::raise(progress, State::Clock)).await?;
             return Err(State::Clock.because_of(Cause::ClockAhead { theirs, own: here.now() }));
         }
         if saved.objection == clock || saved.accepted == clock {

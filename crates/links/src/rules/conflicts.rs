@@ -88,7 +88,7 @@ pub(crate) struct LocalWrite {
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
     local_writes: HashMap<Box<[u8]>, LocalWrite>,
-    /// About the memory of the index.
+    /// The approximate size of the index, in bytes.
     bytes: usize,
 }
 

@@ -85,8 +85,8 @@ impl Links {
             let matching = state.streams().iter().filter(|stream| matches_name(pattern, stream.name.as_str()));
             Vec::from_iter(matching.map(|stream| Stream::of(state, stream)))
         });
-        // After a failover, a mistyped name must not look like a stream without strays.
-        if streams.is_empty() && matches!(change, Change::Strays(_)) {
+        // After a failover, a mistyped name must not look like a stream without strays. A pattern may fit none.
+        if streams.is_empty() && matches!((change, selection), (Change::Strays(_), Selection::ExactName)) {
             return Err(LinkRefusal::NoStream.because(format_args!("there is no stream `{pattern:.255}`")));
         }
         // The status takes a question to each server, so it is fetched once for all streams.

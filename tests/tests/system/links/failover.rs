@@ -66,6 +66,8 @@ async fn after_a_takeover_the_old_source_keeps_its_strays_and_copies_on() {
     let eu = eu.killed_and_started().await;
     eu.run("links strays orders --publish").await;
     assert_eq!(eu.run("links strays orders --publish").await, "There are no strays.\n");
+    assert_eq!(eu.run("links strays other*").await, "There are no strays.\n");
+    eu.assert_refuses("links strays odrers", "there is no stream `odrers`").await;
     us.until_values("orders", "a b e c d").await;
     eu.run("links switch orders").await;
     eu.publish("orders", "f").await;

@@ -185,6 +185,8 @@ def test_a_refused_truncation_removes_nothing(server):
     server.admin("publish", "jobs", "kept", "--partition=0", "--ack=all")
     assert "takes no fields" in post(server, "v1/streams/jobs/empty", {"partition": 1, "preview": True})
     assert HTTP.post(f"{server.url}/v1/streams/jobs/empty", content="{preview:true}").status_code == 400
+    server.admin("streams", "create", "idle")
+    assert HTTP.post(f"{server.url}/v1/streams/idle/empty", content="[]").status_code == 200
     producer = Producer(config(server, transactional_id="job"))
     producer.init_transactions(DEADLINE)
     producer.begin_transaction()

@@ -124,7 +124,7 @@ async fn check_no_fields(api: &Api, head: &Parts, body: Body) -> Result<(), Refu
     let mut body = RequestBody::new(head, body, api.lifetime.stopping.clone());
     let body = body.read_small(Requester::of(head).gate_session()?, BODY_BYTES_MAX).await?;
     let without_blanks: Vec<u8> = body.text().iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    if matches!(&without_blanks[..], b"" | b"{}" | b"null") {
+    if matches!(&without_blanks[..], b"" | b"{}" | b"[]" | b"\"\"" | b"null") {
         return Ok(());
     }
     Err(Refusal::new(Code::BadBody, "this empties all partitions at once, and takes no fields: nothing was removed"))

@@ -97,6 +97,9 @@ impl Fetcher {
             }
             opened => opened?,
         };
+        if objections::has_parted(&saved) {
+            self.update_progress(objections::clear_parted).await?;
+        }
         // The source has chosen the start. What it loses from there on counts as missed.
         if is_first_contact {
             next = Offset::new(first.piece.start);

@@ -20,9 +20,32 @@ pub(crate) fn clear_clock(progress: &mut StoredFeed) {
     progress.accepted.clear();
 }
 
+/// Whether a parting waits for `links accept`, or was accepted and not carried out.
+pub(crate) fn has_parted(progress: &StoredFeed) -> bool {
+    progress.objection == State::Parted.name() || progress.accepted == State::Parted.name()
+}
+
+/// Notes that the source agrees with the copy. A consent that stayed would accept the next parting without a question.
+pub(crate) fn clear_parted(progress: &mut StoredFeed) {
+    for state in [&mut progress.objection, &mut progress.accepted] {
+        if state == State::Parted.name() {
+            state.clear();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_consent_to_a_parting_ends_with_it_and_a_loss_stays() {
+        let mut progress =
+            StoredFeed { objection: "missed".to_owned(), accepted: "parted".to_owned(), ..StoredFeed::default() };
+        assert!(has_parted(&progress));
+        clear_parted(&mut progress);
+        assert_eq!([progress.objection, progress.accepted], ["missed", ""]);
+    }
 
     #[test]
     fn a_source_that_has_parted_hides_no_loss() {

@@ -279,8 +279,8 @@ async fn by_http(listeners: &Listeners, lines: u64, requests: u64) -> Result<u64
 }
 
 async fn by_kafka(listeners: &Listeners, requests: u64) -> Result<u64, Failure> {
-    let (mut link, frame) =
-        (KafkaLink::open(listeners, None).await?, KafkaLink::batch(WRITTEN, &VALUE, BATCH_RECORDS, 1));
+    let mut link = KafkaLink::open(listeners, None).await?;
+    let frame = KafkaLink::batch(WRITTEN, &VALUE, BATCH_RECORDS, 1);
     for number in 0..requests + KAFKA_REQUESTS {
         if number >= KAFKA_REQUESTS {
             link.stored().await?;

@@ -122,7 +122,8 @@ impl AccessCalls<'_> {
     }
 
     async fn ask_servers(self, version_min: u64, timeout: Duration) -> Vec<(BrokerId, Option<AccessStatus>)> {
-        let (node, end) = (&self.node, self.broker.end_of(timeout));
+        let node = &self.node;
+        let end = self.broker.end_of(timeout);
         let ids: Vec<BrokerId> = node.member.metadata.state().brokers().iter().map(|(id, _)| id.clone()).collect();
         let ask = async |id: BrokerId| {
             let answer = async { node.member.ask(&id, AskAccessStatus { version_min }).await.ok() };

@@ -125,7 +125,8 @@ mod tests {
 
     /// How many tries there are when each takes this long, and when the last one starts.
     async fn count(each: Duration, retry_for: RetryFor) -> (u32, Duration) {
-        let (mut tries, started) = (RetryPlan::DEFAULT.within(TIME, retry_for), Instant::now());
+        let mut tries = RetryPlan::DEFAULT.within(TIME, retry_for);
+        let started = Instant::now();
         loop {
             let began = started.elapsed();
             tokio::time::advance(each.min(tries.time_left())).await;

@@ -106,7 +106,8 @@ impl Caller {
     }
 
     fn check_change(&self, broker: &Broker, change: &AccessChange) -> Result<(), AccessError> {
-        let (gate, permissions) = (self.gate(), self.permissions());
+        let gate = self.gate();
+        let permissions = self.permissions();
         let manages = |rule: &Rule| rule.reaches(Resource::CLUSTER) && rule.actions.includes(Action::ManageAccess);
         match change {
             // Until its registration, this server may lack changes that have taken the caller's right.
@@ -155,7 +156,8 @@ impl Caller {
     /// # Errors
     /// When the client is not logged in.
     pub fn visible_rules(&self) -> Result<(u64, Vec<Rule>), Refusal> {
-        let (permissions, sees_all) = (self.permissions(), self.ask_about_itself()?);
+        let permissions = self.permissions();
+        let sees_all = self.ask_about_itself()?;
         let state = &permissions.view.state;
         let rules = if sees_all {
             state.rules.iter().cloned().collect()

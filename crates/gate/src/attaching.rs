@@ -115,8 +115,8 @@ mod tests {
     /// `other` is a subject and its number of partitions. The client may attach streams only to `rights`.
     #[track_caller]
     fn check(other: (&str, u32), new: (&str, Range<u32>), rights: &[&str], lacking: Option<&str>) {
-        let (others, new) =
-            ([PartitionSubjects::new("other", other.0, 0..other.1)], PartitionSubjects::new("new", new.0, new.1));
+        let others = [PartitionSubjects::new("other", other.0, 0..other.1)];
+        let new = PartitionSubjects::new("new", new.0, new.1);
         let lack = lack_beside(&others, &new, |subject| rights.contains(&subject));
         assert_eq!(lack.map(|it| it.subject).as_deref(), lacking);
     }

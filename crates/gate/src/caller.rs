@@ -297,7 +297,8 @@ impl Caller {
         need: Need<'_>,
         outcome: &'static str,
     ) -> (Arc<AtomicU64>, metrics::Counter) {
-        let (rule, call) = (permissions.denying_rule(need).map(|rule| rule.to_string()), need.action.name());
+        let rule = permissions.denying_rule(need).map(|rule| rule.to_string());
+        let call = need.action.name();
         let (actor, on) = (Some(&self.0.actor), Some(need.resource));
         self.gate().record(&Event { actor, on, outcome, rule: rule.as_deref(), ..Event::new(Class::Denied, call) });
         (self.gate().denials.counter(self.identity(), need, rule), counter!(DENIED, "action" => call))

@@ -76,7 +76,8 @@ impl Gate {
             place,
             Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())),
         );
-        let (actor, (slots, callers)) = (Actor { identity, from, protocol: name, tls }, Default::default());
+        let actor = Actor { identity, from, protocol: name, tls };
+        let (slots, callers) = Default::default();
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
         GateSession(Arc::new(Connection { gate: self.clone(), protocol, actor, resources, place, slots, callers }))

@@ -57,7 +57,8 @@ impl Pass {
 
     fn decide(&mut self, request: &impl NeedsRights) -> Result<(), Refusal> {
         (self.permissions, self.last) = (self.caller.permissions(), None);
-        let (need, counters) = (request.need(), self.caller.decide(&self.permissions, request)?);
+        let need = request.need();
+        let counters = self.caller.decide(&self.permissions, request)?;
         counters.count();
         // The servers may create `__audit` while the call runs, so a decision about such a name is not kept.
         if !need.resource.name.starts_with("__") {

@@ -68,7 +68,8 @@ pub(super) async fn token(api: &Api, head: &Parts) -> Result<Response, Refusal> 
     let requester = Requester::of(head);
     let credentials =
         requester.credentials.as_ref().ok_or(liftbridge_gate::Refusal::Malformed("a token is given for `Basic`"))?;
-    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
+    let gate_session = requester.gate_session()?;
+    let _hold = requester.hold();
     let Token { text, expires_at } = gate_session.token_for(&gate_session.log_in(credentials).await?).await?;
     Ok(json_line(StatusCode::OK, &json!({ "token": text, "expires_at": expires_at })))
 }

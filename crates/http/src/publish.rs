@@ -115,7 +115,8 @@ pub(super) async fn ingest(
     let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
     // A quota needs the size of the rows in advance.
     if is_checked || (held.is_whole && caller.gate.quota(Limit::Produce).is_some()) {
-        let (mut parser, sender) = (row_schema.parser(plan), (body.sent_bytes(), caller.gate.owner()));
+        let mut parser = row_schema.parser(plan);
+        let sender = (body.sent_bytes(), caller.gate.owner());
         let checked = check_rows(plan, routing, &held, &mut parser, &mut row_schema, sender).await;
         let bytes = expansion::expanded_bytes(&parser).max(body.plain_bytes());
         if let Some(refusal) = checked.err().filter(|refusal| is_checked || refusal.code == Code::TooLarge) {

@@ -109,7 +109,8 @@ impl HttpServer {
 impl Serve for HttpServer {
     /// Returns when the connection ends, and the WebSocket that it may become.
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (gate_session, throttle) = (connection.visit(&self.gate, Protocol::Http), connection.throttle());
+        let gate_session = connection.visit(&self.gate, Protocol::Http);
+        let throttle = connection.throttle();
         let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
         let (routes, requests, turn) = (routes.unwrap_or(&self.routes), TaskTracker::new(), Turn::default());
         let mut builder =

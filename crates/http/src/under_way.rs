@@ -55,7 +55,8 @@ impl UnderWay {
 
     /// Makes the answer count. The client has logged in by now, so the answer is its user's.
     pub(super) fn answer(self, answer: Response) -> Response {
-        let (Self { gate_session, claim, turn, is_read, request }, size) = (self, answer.size_hint().exact());
+        let Self { gate_session, claim, turn, is_read, request } = self;
+        let size = answer.size_hint().exact();
         let mut pieces = if size.is_some() { gate_session.claim() } else { gate_session.claim_for_deliveries() };
         // A stream counts in the limit of subscriptions.
         let (when_full, claim) =

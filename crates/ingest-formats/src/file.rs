@@ -40,7 +40,8 @@ pub enum FileError {
 
 impl FileError {
     fn in_line(line: u64, reason: impl Into<String>) -> Self {
-        let (place, reason) = (InputLocation::Line(line), reason.into());
+        let place = InputLocation::Line(line);
+        let reason = reason.into();
         Self::Bad(BadRow { place, number: line, column: None, reason, reach: Reach::Rest })
     }
 }

@@ -41,7 +41,8 @@ impl Requests {
     ) -> Result<Option<(Bytes, Claim)>, Closing> {
         let Ok(Ok(length)) = timeout(IDLE_TIME_MAX, read_length(source)).await else { return Ok(None) };
         check_length(length, session)?;
-        let (mut claim, time) = (session.gate_session.claim(), session.gate_session.request_time());
+        let mut claim = session.gate_session.claim();
+        let time = session.gate_session.request_time();
         let frame = self.read(source, length, &mut claim, time).await?;
         Ok(frame.map(|frame| (frame, claim)))
     }
@@ -53,7 +54,8 @@ impl Requests {
         claim: &mut Claim,
         time: Duration,
     ) -> Result<Option<Bytes>, Closing> {
-        let (mut frame, mut read_deadline) = (Vec::new(), ReadDeadline::new(time));
+        let mut frame = Vec::new();
+        let mut read_deadline = ReadDeadline::new(time);
         while let missing @ 1.. = length - frame.len() {
             if frame.len() == frame.capacity() {
                 let shown = frame.len().max(self.largest_bytes.min(REMEMBERED_BYTES_MAX));

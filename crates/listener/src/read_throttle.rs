@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn a_websocket_holds_its_largest_message() {
-        let (throttle, pool) =
-            (&mut ReadThrottle::default(), Pool::new(Purpose { label: "test", refusal: "full" }, 100, 0));
+        let throttle = &mut ReadThrottle::default();
+        let pool = Pool::new(Purpose { label: "test", refusal: "full" }, 100, 0);
         throttle.handle.count_messages(pool.claim(None));
         for bytes in [60, 90, 10] {
             throttle.on_read(bytes).unwrap();

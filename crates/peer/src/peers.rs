@@ -92,7 +92,8 @@ impl Peers for LinkedPeers {
     }
 
     fn call(&self, to: &BrokerId, call: Call) -> PeerFuture<'_, Answer> {
-        let (connection, timeout) = (self.connection(to), call.timeout());
+        let connection = self.connection(to);
+        let timeout = call.timeout();
         Box::pin(async move {
             let connection = connection?;
             let mut client = connection.client.clone().max_decoding_message_size(MESSAGE_BYTES_MAX);

@@ -227,7 +227,8 @@ impl ConnectionPermit {
     /// # Errors
     /// When the owner has too many connections.
     pub fn admit(&self, owner: &Owner) -> Result<(), Full> {
-        let (permit, limiter) = (&*self.0, &*self.0.limiter.0);
+        let permit = &*self.0;
+        let limiter = &*self.0.limiter.0;
         let mut claim = permit.claim.lock();
         let present = claim.as_ref().and_then(Claim::owner);
         if present.is_some_and(|present| present.user_name().is_some() || owner.user_name().is_none()) {
@@ -380,7 +381,8 @@ mod tests {
 
     #[test]
     fn a_user_with_all_places_keeps_only_itself_out() {
-        let (limiter, ada) = (limiter(false), Owner::user("ada"));
+        let limiter = limiter(false);
+        let ada = Owner::user("ada");
         let log_in = |owner: &Owner| arrive(&limiter, 1).filter(|place| place.admit(owner).is_ok());
         let mut of_ada = Vec::from_iter(std::iter::from_fn(|| log_in(&ada)));
         let of_bob = Vec::from_iter(std::iter::from_fn(|| log_in(&Owner::user("bob"))));
@@ -402,7 +404,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_connection_without_a_login_ends_at_the_deadline() {
-        let (limiter, began) = (limiter(false), Instant::now());
+        let limiter = limiter(false);
+        let began = Instant::now();
         let [stranger, user] = [1, 2].map(|host| arrive(&limiter, host).unwrap());
         let mut user_is_over = Box::pin(user.until_over());
         assert!(user_is_over.as_mut().now_or_never().is_none());

@@ -59,7 +59,8 @@ mod tests {
 
     /// For how many seconds, up to an hour, a request lives that begins with 1 MB and goes on at this rate.
     async fn lifetime(bytes_per_second: usize) -> u64 {
-        let (mut read_deadline, began) = (ReadDeadline::new(Duration::from_secs(60)), Instant::now());
+        let mut read_deadline = ReadDeadline::new(Duration::from_secs(60));
+        let began = Instant::now();
         read_deadline.on_bytes(1_000_000);
         while Instant::now() < read_deadline.deadline() && began.elapsed() < Duration::from_hours(1) {
             tokio::time::advance(Duration::from_secs(1)).await;

@@ -88,7 +88,8 @@ impl FairScheduler {
     fn group(&self, owner: &Owner) -> Arc<TaskGroup> {
         let mut by_owner = self.0.by_owner.lock();
         by_owner.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let (number, (spent, has_line, line)) = (self.0.group_count.fetch_add(1, Relaxed), Default::default());
+            let number = self.0.group_count.fetch_add(1, Relaxed);
+            let (spent, has_line, line) = Default::default();
             let group =
                 Arc::new(TaskGroup { scheduler: self.clone(), owner: owner.clone(), number, spent, has_line, line });
             by_owner.insert(owner.clone(), Arc::downgrade(&group));
@@ -182,7 +183,8 @@ struct Runner {
 impl Runner {
     fn poll_turn(&mut self, context: &mut Context<'_>, now: u64) -> Poll<()> {
         let group = Arc::clone(self.waits.as_ref().map_or(self.turns.group(), |(group, _)| group));
-        let (mut line, wait) = (group.line.lock(), self.waits.take().map(|(_, wait)| wait));
+        let mut line = group.line.lock();
+        let wait = self.waits.take().map(|(_, wait)| wait);
         let ticket = if let Some(Wait::Aside(ticket)) = wait { Some(ticket) } else { None };
         if line.is_closed && !matches!(wait, Some(Wait::InQueue)) {
             line.tickets += 1;
@@ -248,7 +250,8 @@ impl<F: Future> Future for Scheduled<F> {
         if this.runner.waits.is_some() || !this.runner.turns.group().has_time(began) {
             ready!(this.runner.poll_turn(context, began));
         }
-        let (polled, group) = (this.task.poll(context), this.runner.turns.group());
+        let polled = this.task.poll(context);
+        let group = this.runner.turns.group();
         group.spent.fetch_add(group.scheduler.now().saturating_sub(began), Relaxed);
         polled
     }
@@ -274,7 +277,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_does_not_wait_for_the_crowd_of_another_user() {
-        let (scheduler, done) = (FairScheduler::default(), Arc::new(AtomicUsize::new(0)));
+        let scheduler = FairScheduler::default();
+        let done = Arc::new(AtomicUsize::new(0));
         let count = 100 * usize::try_from(scheduler.0.processors).unwrap();
         let crowd = crowd(&scheduler.of(&Owner::user("ada")), count, &done);
         let seen = Arc::clone(&done);
@@ -287,7 +291,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_lane_goes_on_whichever_of_its_tasks_are_dropped() {
-        let (turns, done) = (FairScheduler::default().of(&Owner::user("ada")), Arc::new(AtomicUsize::new(0)));
+        let turns = FairScheduler::default().of(&Owner::user("ada"));
+        let done = Arc::new(AtomicUsize::new(0));
         for _ in 0..20 {
             let mut dropped = crowd(&turns, 50, &Arc::default());
             let kept = crowd(&turns, 5, &done);

@@ -114,7 +114,8 @@ async fn exchange(site: &Site, protocol: Protocol, kept: &mut Option<Link>, valu
 }
 
 async fn open(site: &Site, protocol: Protocol) -> Result<Link, Failure> {
-    let (listeners, login) = (&site.listeners, site.login);
+    let listeners = &site.listeners;
+    let login = site.login;
     Ok(match protocol {
         Protocol::Grpc => Link::Grpc(GrpcLink::open(listeners, login).await?),
         Protocol::Http1 | Protocol::Http2 => Link::Http(HttpLink::open(listeners, protocol, login).await?),

@@ -133,7 +133,8 @@ async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     // The allocator keeps freed memory. So the rows with the highest bound come last, where they count for no other.
     rows.sort_by_key(|row| row.subscribes);
     for row in rows {
-        let (protocols, roles) = (chosen(&choice.protocols, row.protocols), chosen(&choice.roles, mode.roles()));
+        let protocols = chosen(&choice.protocols, row.protocols);
+        let roles = chosen(&choice.roles, mode.roles());
         if protocols.is_empty() || roles.is_empty() || chosen(&choice.rows, &[row.name]).is_empty() {
             continue;
         }

@@ -15,7 +15,7 @@ const FREE: &[&str] = &[
     "crates/http/src/admin",
 ];
 /// How many all other code has. Lower it when you remove some.
-const ELSEWHERE_MAX: usize = 1827;
+const ELSEWHERE_MAX: usize = 1751;
 
 /// The count over all files so far.
 #[derive(Default)]

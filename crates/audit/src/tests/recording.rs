@@ -237,7 +237,8 @@ proptest! {
     #[test]
     fn any_texts_give_one_short_line_without_control_characters(piece in "(?s).{1,4}|[\\x00-\\x1f\"\\\\]{1,3}") {
         let (text, word) = (piece.repeat(3000), "w".repeat(100).leak());
-        let (actor, some) = (Actor { protocol: word, ..actor(&text, 65535) }, Some(text.as_str()));
+        let actor = Actor { protocol: word, ..actor(&text, 65535) };
+        let some = Some(text.as_str());
         let event = Event {
             class: Class::Change, call: word, actor: Some(&actor), on: Some(Resource::subject(&text)), outcome: word,
             reason: some, rule: some, before: some, after: some, token_id: some,

@@ -196,7 +196,8 @@ impl AdminCalls<'_> {
 impl Node {
     async fn own_folder(self: &Arc<Self>) -> Result<Folder, ArchiveCallError> {
         Broker::of(Arc::clone(self)).check_level(ARCHIVE_LEVEL)?;
-        let (access, deadline) = (&self.replicas.archive, Instant::now() + BEGIN_TIMEOUT);
+        let access = &self.replicas.archive;
+        let deadline = Instant::now() + BEGIN_TIMEOUT;
         let is_beginning = || access.config.url.is_some() && self.member.metadata.state().archive_location().is_none();
         while is_beginning() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -186,7 +186,8 @@ impl Uploader {
 /// The newest request that this broker has not answered.
 fn open_request(node: &Node) -> Option<(liftbridge_metadata_raft::LogIndex, RoundRequest)> {
     let state = node.member.metadata.state();
-    let (archive, mut orders) = (state.archive(), RoundRequest::default());
+    let archive = state.archive();
+    let mut orders = RoundRequest::default();
     let answered = archive.uploaders.get(&node.member.id)?.answer.request;
     orders.is_backup = archive.backup_requested > answered;
     orders.damaged.extend(archive.damaged.iter().filter(|_| archive.mending_requested > answered));
@@ -218,7 +219,8 @@ async fn upload_to_goals(
     open: &mut Vec<Led>,
     orders: &RoundRequest,
 ) -> Result<Option<String>, ArchiveError> {
-    let (mut round, deadline) = (uploads.begin(node), Instant::now() + LEADER_TIMEOUT);
+    let mut round = uploads.begin(node);
+    let deadline = Instant::now() + LEADER_TIMEOUT;
     let mut held_back = Vec::new();
     while !open.is_empty() && node.member.lifecycle.is_running() {
         let mut is_waiting = true;

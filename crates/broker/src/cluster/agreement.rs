@@ -62,7 +62,8 @@ impl Agreement {
     }
 
     async fn agree_by(&self, command: Command, end: Instant) -> ProposalOutcome {
-        let (began, mut raft_status) = (Instant::now(), self.raft_status.clone());
+        let began = Instant::now();
+        let mut raft_status = self.raft_status.clone();
         let attempts = Attempts::until(end.saturating_duration_since(began));
         loop {
             let now = raft_status.borrow_and_update().clone();

@@ -76,7 +76,8 @@ impl GroupReaders {
         if places.get(&group).is_some_and(|reader| reader.who.epoch > who.epoch) {
             return Err(SubscribeError::NotAssigned);
         }
-        let ((sender, end), given) = (watch::channel(None), DeliveredRange::default());
+        let (sender, end) = watch::channel(None);
+        let given = DeliveredRange::default();
         let reader = Reader { number, who, stream: stream.clone(), end: sender, given: Arc::clone(&given) };
         if let Some(former) = places.insert(group.clone(), reader) {
             // The former reader may have gone already.

@@ -130,7 +130,8 @@ impl KafkaCalls<'_> {
         changes: &KafkaOffsetChanges,
         timeout: Duration,
     ) -> Result<(), KafkaGroupsError> {
-        let (member, end) = (&self.node.member, Instant::now() + timeout);
+        let member = &self.node.member;
+        let end = Instant::now() + timeout;
         while Instant::now() < end && member.lifecycle.is_running() {
             let partition = PartitionId::from_wire(changes.groups_partition);
             let outcome = match partition.and_then(|id| self.broker.own_streams().coordinator_of(GROUPS_OF_KAFKA, id)) {

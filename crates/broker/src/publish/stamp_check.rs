@@ -45,7 +45,8 @@ impl Node {
     }
 
     async fn await_epoch(&self, sent: SentStamp<'_>) -> Result<(), PublishError> {
-        let (agreement, end) = (&self.member.agreement, Instant::now() + CATCHING_UP_TIMEOUT);
+        let agreement = &self.member.agreement;
+        let end = Instant::now() + CATCHING_UP_TIMEOUT;
         loop {
             let (carried_out, outcome) = (agreement.carried_out(), self.check_stamp(sent));
             if outcome != Err(PublishError::EpochAhead)

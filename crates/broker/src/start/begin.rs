@@ -391,7 +391,8 @@ async fn wait_while(node: &Node, condition: impl Fn() -> bool, timeout: Duration
 
 /// Step 7. Activity is published before any other stream is created.
 async fn keep_own_streams(node: &Arc<Node>, config: &BrokerConfig) {
-    let (namespace, timeout) = (&config.cluster.namespace, config.cluster.session_timeout());
+    let namespace = &config.cluster.namespace;
+    let timeout = config.cluster.session_timeout();
     if let Some(subject) = own_subject(namespace, "activity") {
         tokio::spawn(publish_activity(Arc::downgrade(node), config.activity, subject));
         if config.activity.is_some() {

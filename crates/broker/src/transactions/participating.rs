@@ -67,8 +67,8 @@ impl TransactionCalls<'_> {
     }
 
     pub(super) async fn write_marker(self, participant: Participant, marker: Marker) -> Result<(), PublishError> {
-        let (target, coordinators) =
-            (self.target_of(participant).ok_or(PublishError::NotLeader)?, &self.node.coordinators);
+        let target = self.target_of(participant).ok_or(PublishError::NotLeader)?;
+        let coordinators = &self.node.coordinators;
         let is = |table: InternalStream| target.stream.name.as_str() == table.name && self.node.member.owns(table.name);
         if is(CURSORS) {
             // This keeps out positions that come after their marker. A late marker does no harm to positions.

@@ -347,7 +347,8 @@ async fn subscribe(
         let reader = membership.reader(epoch);
         // Do not retry for long, because the other partitions wait for this one. The consumer tries again after the
         // next answer of the coordinator.
-        let (place, retry_for) = ((stream.as_str(), *partition), RetryFor::Brief);
+        let place = (stream.as_str(), *partition);
+        let retry_for = RetryFor::Brief;
         let found = client.find_group_position(membership.group(), place, Some(reader.clone()), retry_for).await;
         let GroupPosition { next: committed, stream_id } =
             found.map_err(|error| ConsumerError::Commit { partition: key.name(), error })?;

@@ -39,8 +39,10 @@ pub(super) fn use_cookie(headers: &mut HeaderMap) {
 
 pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
     console.api.started().await?;
-    let (Login { name, secret }, requester) = (read(body, LOGIN_BYTES_MAX).await?, Requester::of(head));
-    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
+    let Login { name, secret } = read(body, LOGIN_BYTES_MAX).await?;
+    let requester = Requester::of(head);
+    let gate_session = requester.gate_session()?;
+    let _hold = requester.hold();
     let token = match name.is_empty() {
         true => gate_session.log_in(&Credentials::Token(secret.clone())).await.map(|_| secret)?,
         false => {
@@ -57,9 +59,10 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
 pub(super) async fn renew(console: &Console, head: &Parts, body: Body) -> Result<Response, Refusal> {
     skip(body).await;
     console.api.started().await?;
-    let (requester, token) =
-        (Requester::of(head), header_text(&head.headers, "authorization").trim_start_matches("Bearer "));
-    let (gate_session, _hold) = (requester.gate_session()?, requester.hold());
+    let requester = Requester::of(head);
+    let token = header_text(&head.headers, "authorization").trim_start_matches("Bearer ");
+    let gate_session = requester.gate_session()?;
+    let _hold = requester.hold();
     let login = gate_session.log_in(&Credentials::Token(token.to_owned())).await?;
     Ok(with_cookie(console, head, &gate_session.session_token(&login, SESSION_MAX).await?.text, SESSION_MAX))
 }

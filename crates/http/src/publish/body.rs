@@ -76,7 +76,8 @@ impl RequestBody {
         gate_session: &liftbridge_gate::GateSession,
         bytes_max: usize,
     ) -> Result<SmallBody, Refusal> {
-        let (mut bytes, mut room) = (Vec::new(), gate_session.claim());
+        let mut bytes = Vec::new();
+        let mut room = gate_session.claim();
         while let Some(piece) = self.next_piece().await? {
             if bytes.len() + piece.len() > bytes_max {
                 return Err(Refusal::new(Code::TooLarge, format!("the body has more than {bytes_max} bytes")));

@@ -42,7 +42,8 @@ impl HeldBody {
         body.check_encoding()?;
         let mut held =
             Self { pieces: VecDeque::new(), is_whole: false, room: gate_session.claim_in(&api.bodies, owner) };
-        let (mut bytes, mut read_deadline) = (0, ReadDeadline::new(gate_session.request_time()));
+        let mut bytes = 0;
+        let mut read_deadline = ReadDeadline::new(gate_session.request_time());
         while bytes <= WHOLE_BODY_BYTES_MAX {
             let size = bytes + body.decompressor_bytes();
             if !held.room.try_resize(size) {

@@ -126,10 +126,13 @@ impl MergedReader {
     }
 
     async fn read_first_windows(&mut self, start: &Start, width: u64) -> Result<(), Refusal> {
-        let (began, room) = (Instant::now(), HELD_BYTES_MAX / self.scans.len().max(1));
+        let began = Instant::now();
+        let room = HELD_BYTES_MAX / self.scans.len().max(1);
         let wanted = if let Start::At(wanted) = start { Some(*wanted) } else { None };
         let read = |(index, scan): (usize, &PartitionScan)| {
-            let (search, partition, known) = (Arc::clone(&self.search), scan.partition, scan.start);
+            let search = Arc::clone(&self.search);
+            let partition = scan.partition;
+            let known = scan.start;
             let reading = async move {
                 let start = match wanted {
                     Some(wanted) => search.source.find(partition, wanted, began + ELECTION_TIMEOUT).await?,
@@ -182,7 +185,8 @@ impl MergedReader {
     pub(crate) async fn read_on(&mut self) -> Result<(), Refusal> {
         let Some(turn) = self.turns.peek().copied().filter(|_| !self.has_match()) else { return Ok(()) };
         OptionFuture::from(self.meter.settle()).await;
-        let (scan, room) = (&self.scans[turn.index], HELD_BYTES_MAX.saturating_sub(self.held_bytes) / 2);
+        let scan = &self.scans[turn.index];
+        let room = HELD_BYTES_MAX.saturating_sub(self.held_bytes) / 2;
         let read = self.search.window(scan.partition, scan.edge, scan.width, room).await;
         self.turns.pop();
         match read {

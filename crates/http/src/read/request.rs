@@ -82,7 +82,9 @@ impl ReadRequest {
     pub(crate) fn new(head: &Parts, stream: &str, partition: Option<u32>, from: &str) -> Result<Self, Refusal> {
         let invalid =
             || Refusal::bad_parameter("the start must be an offset, or a time such as 2026-12-24T10:00:00Z or -1h");
-        let (requester, stream, start) = (Requester::of(head), stream.to_owned(), start(from).ok_or_else(invalid)?);
+        let requester = Requester::of(head);
+        let stream = stream.to_owned();
+        let start = start(from).ok_or_else(invalid)?;
         let query = head.uri.query().unwrap_or_default().as_bytes();
         Ok(Self {
             requester,

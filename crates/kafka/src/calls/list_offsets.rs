@@ -53,7 +53,8 @@ fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedParti
 }
 
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
-    let (mut topics, end) = (Vec::new(), tokio::time::Instant::now() + LOOKUP_TIMEOUT);
+    let mut topics = Vec::new();
+    let end = tokio::time::Instant::now() + LOOKUP_TIMEOUT;
     for topic in request.topics {
         consume_budget().await;
         let mut partitions = Vec::new();

@@ -52,8 +52,8 @@ struct Submitted {
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
     let timeout = Duration::from_millis(request.timeout_ms.clamp(TIMEOUT_MS.0, TIMEOUT_MS.1).unsigned_abs().into());
     let wants_response = request.acks != 0;
-    let (mut topics, mut cost) =
-        (Vec::with_capacity(request.topic_data.len()), ProduceCost::new(timeout, wants_response));
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    let mut cost = ProduceCost::new(timeout, wants_response);
     let (mut partition_count, mut refused_count) = (0, 0);
     let options = &ProduceOptions::of(client, &request, header.version);
     let mut joined = options.joined_targets(client, &request, &mut cost).await.into_iter();
@@ -85,7 +85,8 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
         topics.push((topic.name, topic.topic_id, partitions));
     }
     let delays = [client.produced.settle(), client.requests.spend(1)];
-    let (throttle_time_ms, end) = (client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected)), cost.end);
+    let throttle_time_ms = client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected));
+    let end = cost.end;
     let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (name, topic_id, partitions) in topics {

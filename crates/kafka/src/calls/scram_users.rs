@@ -70,7 +70,8 @@ pub(super) async fn alter(
         let twice = || Failure::new(ErrorCode::DUPLICATE_RESOURCE, "a request can change one password of a user");
         by_user.entry(name).and_modify(|earlier| *earlier = Err(twice())).or_insert(requested);
     }
-    let (mut results, is_too_long) = (Vec::new(), by_user.len() > USERS_MAX);
+    let mut results = Vec::new();
+    let is_too_long = by_user.len() > USERS_MAX;
     for (user, requested) in by_user {
         consume_budget().await;
         let altering = async {
@@ -81,8 +82,8 @@ pub(super) async fn alter(
                     format!("a request may change {USERS_MAX} users"),
                 ));
             }
-            let (name, CredentialChange { hash, verifier }) =
-                (Identity::check_user_name(&user).map_err(unacceptable)?, requested?);
+            let name = Identity::check_user_name(&user).map_err(unacceptable)?;
+            let CredentialChange { hash, verifier } = requested?;
             Ok(client.caller.put_verifier(client.broker(), name, hash, verifier).await?)
         };
         let (error_code, error_message) = Failure::fields(&altering.await);

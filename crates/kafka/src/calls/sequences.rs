@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_batch_must_follow_one_that_was_refused() {
-        let (mut sequences, topic_partition) = (Sequences::default(), TopicPartition::default());
+        let mut sequences = Sequences::default();
+        let topic_partition = TopicPartition::default();
         let first = Stamp::new(Default::default(), Default::default(), Sequence::ZERO);
         sequences.refused(topic_partition, first, 2);
         assert_eq!(sequences.stamp(topic_partition, first.plus(2), 1).0.after.map(Sequence::get), Some(1));

@@ -161,7 +161,8 @@ impl Arrivals {
     fn drop_one_for(&self, subscriber: &SubjectSubscriber) {
         self.overloaded.increment(1);
         if let Some(count) = self.told.count(Instant::now()) {
-            let (stream, partition) = (&subscriber.route().stream, subscriber.route().partition);
+            let stream = &subscriber.route().stream;
+            let partition = subscriber.route().partition;
             warn!(
                 %stream, %partition, count,
                 "messages from NATS are dropped, as they come faster than they are stored: have publishers wait for \

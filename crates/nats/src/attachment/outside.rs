@@ -52,8 +52,10 @@ impl Outside {
         outbox: &Arc<Outbox>,
         reached: &Reached,
     ) -> Self {
-        let (questions, id, client, connection_state) =
-            (Questions::new(namespace), broker.id().clone(), client.clone(), Arc::clone(connection_state));
+        let questions = Questions::new(namespace);
+        let id = broker.id().clone();
+        let client = client.clone();
+        let connection_state = Arc::clone(connection_state);
         let answers = Answers::new(client.new_inbox());
         Self { questions, id, client, connection_state, outbox: Arc::clone(outbox), reached: reached.clone(), answers }
     }

@@ -30,8 +30,8 @@ pub struct UnattachedServer {
 impl UnattachedServer {
     /// Subscribes as soon as another server offers connections. Must be called within a tokio runtime.
     pub fn start(broker: &Broker, tunnels: &Arc<Tunnels>, namespace: &str) -> Self {
-        let (cluster_id, reached) =
-            (Arc::<str>::from(broker.cluster_id()), Reached::new(broker.publishing().subject_subscribers()));
+        let cluster_id = Arc::<str>::from(broker.cluster_id());
+        let reached = Reached::new(broker.publishing().subject_subscribers());
         let network = Arc::new(ThroughOthers(Arc::clone(tunnels)));
         let mut mailboxes = Mailboxes::default();
         let questions = mailboxes.open(Questions::new(namespace).reached(broker.id()));

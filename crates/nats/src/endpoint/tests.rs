@@ -260,7 +260,8 @@ async fn one_client_too_many_is_turned_away_until_another_goes() {
 
 #[tokio::test]
 async fn silent_clients_are_sent_away() {
-    let (short, never) = (Duration::from_millis(1), TIMEOUT * 2);
+    let short = Duration::from_millis(1);
+    let never = TIMEOUT * 2;
     let token = Authorization::Token(EndpointSecret::new("secret"));
     let strict =
         EndpointConfig { authorization: token, authorization_time_max: short, ping_interval: never, ..config() };

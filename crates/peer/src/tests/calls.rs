@@ -72,7 +72,8 @@ async fn calls_are_answered() {
 #[tokio::test]
 async fn a_cursor_is_asked_for_at_another_server() {
     let (a, b) = pair(Means::default()).await;
-    let (timeout, known) = (Duration::from_secs(20), Some(StreamId::new(7)));
+    let timeout = Duration::from_secs(20);
+    let known = Some(StreamId::new(7));
     let name = CursorName { cursor: "c".to_owned(), stream: "s".to_owned(), partition: 3 };
     let fetch = FetchCursor { name: name.clone(), reader: None, connection_id: None };
     let found = Ok(FoundCursor { position: 3, stream: known });

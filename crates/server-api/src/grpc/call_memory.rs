@@ -65,7 +65,8 @@ impl ConnectionMemory {
 
     /// Takes the memory for a call, and makes its body count too.
     pub(super) fn begin<B>(&self, request: Request<B>) -> Result<(CallMemory, Request<CountedBody<B>>), Refusal> {
-        let (mut claim, shape) = (self.gate_session.claim(), Shape::of(request.uri().path()));
+        let mut claim = self.gate_session.claim();
+        let shape = Shape::of(request.uri().path());
         if !claim.try_resize(call_bytes(&request)) {
             return Err(claim.refuse().into());
         }

@@ -144,7 +144,8 @@ impl Health {
 
 impl Serve for GrpcServer {
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
-        let (gate_session, throttle) = (connection.visit(&self.gate, Protocol::Grpc), connection.throttle());
+        let gate_session = connection.visit(&self.gate, Protocol::Grpc);
+        let throttle = connection.throttle();
         let memory = ConnectionMemory::new(gate_session.clone());
         let connection_number = self.connections.fetch_add(1, Ordering::Relaxed);
         // Dropped when the connection ends.
@@ -199,7 +200,8 @@ struct Call {
 
 impl Call {
     async fn answer(self, request: Request<Body>, hold: Hold) -> Result<Response<Body>, Infallible> {
-        let (Self { gate_session, routes, memory }, (mut head, body)) = (self, request.into_parts());
+        let Self { gate_session, routes, memory } = self;
+        let (mut head, body) = request.into_parts();
         // A stranger's messages would pile up while its password is checked. A user's other calls must go on meanwhile.
         let hold = gate_session.place().is_some_and(ConnectionPermit::is_stranger).then_some(hold);
         let caller = log_in(&gate_session, head.uri.path(), &head.headers).await;

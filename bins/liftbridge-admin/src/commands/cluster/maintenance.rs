@@ -80,7 +80,8 @@ async fn look(client: &Client, id: Option<&String>) -> Result<Vec<Row>, Failure>
 }
 
 async fn wait(client: &Client, id: &String) -> Result<Vec<Row>, Failure> {
-    let (mut fewest, mut deadline) = (u32::MAX, Instant::now() + TIMEOUT);
+    let mut fewest = u32::MAX;
+    let mut deadline = Instant::now() + TIMEOUT;
     loop {
         let rows = look(client, Some(id)).await?;
         let left = rows.iter().map(|row| row.hands_over).sum();

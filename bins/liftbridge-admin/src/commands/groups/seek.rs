@@ -109,7 +109,8 @@ async fn seek_in_older_cluster(
 
 pub(super) async fn delete(arguments: &DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let DeleteArguments { positions } = arguments;
-    let (resolved, mut moves) = (positions.check(client).await?, Vec::new());
+    let resolved = positions.check(client).await?;
+    let mut moves = Vec::new();
     // Positions can remain after their stream was deleted.
     for name in positions.places(&resolved, client).await? {
         if positions.partition.is_none_or(|it| it == name.partition) && positions.streams.contains(&name.stream) {
@@ -126,7 +127,8 @@ impl PositionArguments {
     /// Finds the group. Refuses one with members, because they would not notice a change. If the user named no stream,
     /// the error has the possible ones. So a user cannot change the positions in all streams by mistake.
     async fn check(&self, client: &Client) -> Result<ResolvedGroup, Failure> {
-        let (group, resolved) = (&self.named.group, self.named.resolve(client).await?);
+        let group = &self.named.group;
+        let resolved = self.named.resolve(client).await?;
         let count = match &resolved {
             ResolvedGroup::Own => client.describe_group(group).await?.map(|(it, _)| it.member_count),
             ResolvedGroup::Kafka(found) => found.as_ref().map(|it| it.member_count),

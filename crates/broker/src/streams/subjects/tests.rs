@@ -11,7 +11,8 @@ fn table(lines: &[&str]) -> Subjects<String> {
     let subjects = Subjects::new();
     for line in lines {
         let mut words = line.split(' ');
-        let (subscriber, on) = (words.next().unwrap(), subject(words.next().unwrap()));
+        let subscriber = words.next().unwrap();
+        let on = subject(words.next().unwrap());
         subjects.attach(Attachment { subject: &on, group: words.next() }, subscriber.to_owned());
     }
     subjects
@@ -125,7 +126,8 @@ fn a_detached_subscriber_is_reached_no_more_and_leaves_nothing_behind() {
     let subjects = table(&lines);
     for line in lines {
         let mut words = line.split(' ');
-        let (subscriber, on) = (words.next().unwrap(), subject(words.next().unwrap()));
+        let subscriber = words.next().unwrap();
+        let on = subject(words.next().unwrap());
         subjects.detach(Attachment { subject: &on, group: words.next() }, &subscriber.to_owned());
     }
     let routes = subjects.routes.read();

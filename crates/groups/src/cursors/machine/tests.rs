@@ -75,7 +75,8 @@ fn commit(
 
 #[test]
 fn a_position_that_is_not_committed_counts_for_later_commits_and_is_forgotten_if_it_is_refused() {
-    let (mut coordinator, members) = (Cursors::new(PartitionId::default()), group(&[("a", 5)]));
+    let mut coordinator = Cursors::new(PartitionId::default());
+    let members = group(&[("a", 5)]);
     assert_eq!(commit(&mut coordinator, 4, Some(by("a", 5)), &members), Ok(4));
     let context = context(Some(&members));
     for position in [9, 7] {
@@ -207,7 +208,8 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
 fn a_transaction_cannot_have_the_result_of_a_message_that_the_group_has_passed() {
     let mut members = group(&[("a", 5)]);
     members.assignment.insert(StreamName::new("orders").unwrap(), vec![ConsumerId::new("a").unwrap()]);
-    let (mut coordinator, context) = (Cursors::new(PartitionId::default()), context(Some(&members)));
+    let mut coordinator = Cursors::new(PartitionId::default());
+    let context = context(Some(&members));
     let mut set = |position, first: Option<u64>| {
         let producer = Default::default();
         let transaction = first.map(|first| InTransaction { producer, first_offset: Some(Offset::new(first)) });
@@ -252,8 +254,8 @@ fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
 
 #[test]
 fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
-    let (mut coordinator, name) =
-        (Cursors::new(PartitionId::default()), CursorName { cursor: "c".to_owned(), ..name() });
+    let mut coordinator = Cursors::new(PartitionId::default());
+    let name = CursorName { cursor: "c".to_owned(), ..name() };
     let [careful, replacing] = [false, true].map(|replaces_own| Some(crate::PositionCopy { replaces_own }));
     for (copy, position, kept) in
         [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]

@@ -56,7 +56,8 @@ mod tests {
     #[test]
     fn only_a_value_that_was_not_replaced_before_the_question_is_an_answer() {
         let partition = PartitionKey { stream: StreamId::new(1), partition: PartitionId::default() };
-        let (bookmark, mut rule) = (Bookmark { store: PositionStore::Kafka, partition }, Bookmarks::default());
+        let bookmark = Bookmark { store: PositionStore::Kafka, partition };
+        let mut rule = Bookmarks::default();
         (1..=3).for_each(|request| rule.on_sent(bookmark, request));
         rule.on_stored(bookmark, 1, 1);
         rule.on_stored(bookmark, 3, 4);

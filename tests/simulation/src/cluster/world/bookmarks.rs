@@ -41,8 +41,9 @@ impl World {
             return Ok(format!("asks server {number} for the coordinator"));
         }
         self.requests += 1;
-        let (bookmark, request, sets) =
-            (Bookmark { store, partition: target.key }, self.requests, self.dice.percent(50));
+        let bookmark = Bookmark { store, partition: target.key };
+        let request = self.requests;
+        let sets = self.dice.percent(50);
         if sets {
             self.rules.bookmarks.on_sent(bookmark, request);
         }

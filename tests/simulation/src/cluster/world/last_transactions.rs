@@ -49,7 +49,8 @@ impl World {
     /// The time counts from the last change of a leader, because a fault that was planned earlier may strike now.
     fn await_decisions(&mut self) -> Result<(), String> {
         let timeout = TIMEOUT_MAX + REPAIR_MAX;
-        let (mut end, latest) = (self.now + timeout, self.now + timeout * EXTENSIONS_MAX);
+        let mut end = self.now + timeout;
+        let latest = self.now + timeout * EXTENSIONS_MAX;
         while let Some(undecided) = self.what_is_undecided().filter(|_| !self.has_given_up_transactions()) {
             if self.now > end {
                 let has_rotted = self.transacting.rotted.iter().any(|(_, key)| self.serves_transactions(*key));

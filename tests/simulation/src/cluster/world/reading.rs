@@ -228,7 +228,8 @@ impl World {
         let Some((name, position, Some(stream))) = stored_cursor::decode(&seen.key, &seen.value) else { return Ok(()) };
         let Some(group) = group_of_cursor(&name.cursor).and_then(|id| GroupId::new(id).ok()) else { return Ok(()) };
         let partition = PartitionKey { stream, partition: PartitionId::from_wire(name.partition).unwrap_or_default() };
-        let (place, next) = (GroupPartition { group, partition }, next_after(position));
+        let place = GroupPartition { group, partition };
+        let next = next_after(position);
         if self.rules.memberships.on_stored(&place, seen.offset, next)? && !self.is_excused(&place) {
             self.count("stored commits of members");
             self.rules.processed.check(&place, next)?;

@@ -8,6 +8,7 @@ mod ack_policy;
 mod archive;
 mod compression;
 mod damage;
+mod delay;
 mod duration_text;
 mod go_duration;
 mod host_port;
@@ -42,6 +43,7 @@ pub use ack_policy::AckPolicy;
 pub use archive::{ArchiveId, ArchivePointer, ArchiveWriter, ObjectId, Place};
 pub use compression::{Codec, Compression, InvalidCompression, InvalidStreamCompression, StreamCompression};
 pub use damage::Damage;
+pub use delay::{DELAY_HEADER, DELAY_MAX, DELIVER_AT_HEADER, InvalidDelay, due_time};
 pub use duration_text::{
     InvalidDuration, parse as parse_duration, readable as readable_duration, write as duration_text,
 };
@@ -64,7 +66,7 @@ pub use names::{
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
-pub use queue_settings::{InvalidQueueSetting, QueueSettings, QueueStart};
+pub use queue_settings::{InvalidQueueSetting, QueueOrder, QueueSettings, QueueStart};
 pub use rfc3339::TimeText;
 pub use schema::{RegisteredSchema, SchemaDefinition, SchemaName, SchemaReference, SchemaType, SubjectVersion};
 pub use schema_settings::{InvalidSchemaSetting, PartSettings, SCHEMA_SUBJECT_BYTES_MAX, SchemaCheck, SchemaSettings};

@@ -38,6 +38,21 @@ pub struct QueueSettings {
     pub reports: bool,
     /// `origin`: whether it leaves out the messages that were merged from other clusters.
     pub is_local: bool,
+    /// `order`: which messages wait for each other.
+    pub order: QueueOrder,
+    /// `paused`: whether it delivers nothing. Workers can still settle the messages that they hold.
+    pub is_paused: bool,
+}
+
+/// Which messages of a queue wait for each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueOrder {
+    /// No message waits for another one.
+    #[default]
+    None,
+    /// A message waits until the earlier messages with its key in its partition are done.
+    Key,
 }
 
 /// Where a queue begins in a stream.
@@ -89,6 +104,8 @@ impl Default for QueueSettings {
             dead_letter_body: true,
             reports: false,
             is_local: false,
+            order: QueueOrder::None,
+            is_paused: false,
         }
     }
 }
@@ -151,12 +168,17 @@ impl QueueSettings {
             "reports" => self.reports = switch()?,
             "origin" if text == "local" || text == "any" => self.is_local = text == "local",
             "origin" => return Err(takes("`local` or `any`")),
+            "order" if text == "none" => self.order = QueueOrder::None,
+            "order" if text == "key" => self.order = QueueOrder::Key,
+            "order" => return Err(takes("`none` or `key`")),
+            "paused" => self.is_paused = switch()?,
             _ => return Err(InvalidQueueSetting::Unknown { name: shown(name) }),
         }
         Ok(())
     }
 
-    /// Each setting with the text that [`Self::set`] takes for it.
+    /// Each setting with the text that [`Self::set`] takes for it. `origin`, `order` and `paused` are left out while
+    /// they have their defaults, because older servers would refuse them.
     pub fn texts(&self) -> Vec<(&'static str, String)> {
         [
             ("lock", duration_text(self.lock)),
@@ -171,6 +193,8 @@ impl QueueSettings {
         ]
         .into_iter()
         .chain(self.is_local.then(|| ("origin", "local".to_owned())))
+        .chain((self.order == QueueOrder::Key).then(|| ("order", "key".to_owned())))
+        .chain(self.is_paused.then(|| ("paused", "true".to_owned())))
         .collect()
     }
 }
@@ -234,7 +258,7 @@ mod tests {
 
     #[test]
     fn each_setting_is_read_back_from_its_text() {
-        let mut settings = QueueSettings::of_share_group();
+        let mut settings = QueueSettings { order: QueueOrder::Key, is_paused: true, ..QueueSettings::of_share_group() };
         for start in ["-90m", "2026-12-24 10:00", "new"] {
             for (name, text) in [("lock", "1500ms"), ("retry", "0,7d"), ("start", start), ("dead-letter", "a.dead")] {
                 settings.set(name, text).unwrap();
@@ -261,6 +285,8 @@ mod tests {
             ("open-max", "100001"),
             ("dead-letter", "a b"),
             ("reports", "yes"),
+            ("order", "fifo"),
+            ("paused", "1"),
             ("locks", "1s"),
         ];
         for (name, text) in wrong {

@@ -30,6 +30,25 @@ impl Batch {
         self.rewritten(&part, |_| true).map(Some)
     }
 
+    /// Like [`Self::part`] for several ascending ranges. The result covers the offsets between them, without their
+    /// records.
+    ///
+    /// # Errors
+    /// When a record is malformed although the checksums match.
+    pub fn parts(&self, ranges: &[Range<Offset>]) -> Result<Option<Self>, BatchError> {
+        let Some((first, last)) = ranges.first().zip(ranges.last()) else { return Ok(None) };
+        let span = first.start.max(self.header.base_offset)..last.end.min(self.header.end_offset());
+        if ranges.len() == 1 || span.is_empty() {
+            return self.part(&span);
+        }
+        let mut ranges = ranges.iter().peekable();
+        let stays = |offset| {
+            while ranges.next_if(|range| range.end <= offset).is_some() {}
+            ranges.peek().is_some_and(|range| range.start <= offset)
+        };
+        self.rewritten(&span, stays).map(Some)
+    }
+
     /// The batch without the records at these offsets, which are in ascending order. It still covers them.
     ///
     /// # Errors
@@ -42,7 +61,7 @@ impl Batch {
 
     /// A batch that covers `part` of the offsets of this one, with the records that stay. Our own records are not
     /// compressed again.
-    fn rewritten(&self, part: &Range<Offset>, stays: impl Fn(Offset) -> bool) -> Result<Self, BatchError> {
+    fn rewritten(&self, part: &Range<Offset>, mut stays: impl FnMut(Offset) -> bool) -> Result<Self, BatchError> {
         let start = self.header.base_offset;
         let later = delta(start, part.start);
         let header = BatchHeader {

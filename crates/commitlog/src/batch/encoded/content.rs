@@ -1,11 +1,15 @@
 //! One view of a message, whichever way a client has encoded it.
 
-use liftbridge_types::Message;
+use std::time::Duration;
 
+use liftbridge_types::{Message, Offset, Timestamp, time_to_live};
+
+use crate::batch::records::Walk;
+use crate::batch::{Batch, BatchError};
 use crate::kafka::KafkaRecord;
 use crate::record::RecordParts;
 
-/// The key, the value and the headers of a message that is not stored yet.
+/// The key, the value and the headers of a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Content<'a> {
     pub(super) encoding: Encoding<'a>,
@@ -42,6 +46,25 @@ impl<'a> Content<'a> {
             Encoding::Single(message) => &message.value,
             Encoding::Native(record) => record.value,
             Encoding::Kafka(record) => record.value.unwrap_or_default(),
+        }
+    }
+
+    /// Whether it has any header.
+    #[inline]
+    pub fn has_headers(self) -> bool {
+        match self.encoding {
+            Encoding::Single(message) => !message.headers.is_empty(),
+            Encoding::Native(record) => record.has_headers(),
+            Encoding::Kafka(record) => record.headers().next().is_some(),
+        }
+    }
+
+    /// Its time to live, if it has a valid one. In a Kafka record, that header has no meaning.
+    pub fn time_to_live(self) -> Option<Duration> {
+        match self.encoding {
+            Encoding::Single(message) => time_to_live(message.header_pairs()).ok()?,
+            Encoding::Native(record) => time_to_live(record.headers()).ok()?,
+            Encoding::Kafka(_) => None,
         }
     }
 
@@ -83,5 +106,31 @@ impl<'a> Content<'a> {
     #[inline]
     pub fn payload_bytes(self) -> usize {
         self.payload_bytes
+    }
+}
+
+impl Batch {
+    /// Calls `visit` with the offset, the time in the log and the content of every record, in offset order. A Kafka
+    /// section is not converted, so its headers have the names that their producer gave them.
+    ///
+    /// # Errors
+    /// When a record is malformed. The records before it were visited.
+    pub fn visit_contents(&self, mut visit: impl FnMut(Offset, Timestamp, Content<'_>)) -> Result<(), BatchError> {
+        if self.header.is_kafka {
+            return Ok(self.kafka_records()?.visit(|_, record| {
+                let offset = self.header.base_offset.plus(record.offset_delta.into());
+                let nanos = self.header.append_time.as_nanos().saturating_add(record.offset_delta.into());
+                let content = Content { encoding: Encoding::Kafka(&record), payload_bytes: record.payload_bytes() };
+                visit(offset, Timestamp::from_nanos(nanos), content);
+                Ok(())
+            })?);
+        }
+        let plain = self.plain()?;
+        let mut walk = Walk::new(self.header);
+        while let Some(record) = walk.step(&plain)? {
+            let (offset, time) = walk.place(&record);
+            visit(offset, time, Content { encoding: Encoding::Native(&record), payload_bytes: record.payload_bytes() });
+        }
+        Ok(())
     }
 }

@@ -18,7 +18,7 @@ use crate::server::{Options, Refusal, Server, command, next_check, within};
 const LASTING_PORTS: Range<u32> = 20_000..32_000;
 
 /// A free address that no other test takes while its server restarts.
-fn lasting_address() -> SocketAddr {
+pub fn lasting_address() -> SocketAddr {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     // Test programs that run side by side begin at different ports.
     let first = std::process::id().wrapping_mul(997);

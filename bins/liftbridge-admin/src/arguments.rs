@@ -108,6 +108,26 @@ mod tests {
         Arguments::command().debug_assert();
     }
 
+    /// The flags below `command` that have one of these ids.
+    fn flags_with_ids(command: &clap::Command, ids: &[&clap::Id]) -> Vec<String> {
+        let mut found = Vec::new();
+        for inner in command.get_subcommands() {
+            for flag in inner.get_arguments().filter(|flag| ids.contains(&flag.get_id())) {
+                found.push(format!("{} --{}", inner.get_name(), flag.get_long().unwrap_or(flag.get_id().as_str())));
+            }
+            found.extend(flags_with_ids(inner, ids));
+        }
+        found
+    }
+
+    /// Clap gives such flags one value.
+    #[test]
+    fn only_another_name_of_a_global_flag_has_its_id() {
+        let command = Arguments::command();
+        let ids = Vec::from_iter(command.get_arguments().filter(|flag| flag.is_global_set()).map(clap::Arg::get_id));
+        assert_eq!(flags_with_ids(&command, &ids), ["work --server-timeout"]);
+    }
+
     #[test]
     fn options_go_by_the_names_people_try_first() {
         for line in [

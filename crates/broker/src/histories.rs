@@ -1,5 +1,8 @@
 //! What a server remembers from one measurement to the next. The caller passes in the time.
 
+mod oldest_messages;
+mod oldest_search;
+
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use liftbridge_partition::{TrafficCounts, as_gauge};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 use parking_lot::Mutex;
 
+use self::oldest_messages::OldestMessages;
 use crate::reports::{GroupLag, KafkaGroupSize, TrafficRates};
 
 /// Rates of 15 minutes.
@@ -27,6 +31,8 @@ pub(crate) struct Histories {
     pub(crate) measurement_count: AtomicU64,
     /// The result of the last measurement.
     pub(crate) lags: Mutex<Arc<MeasuredLags>>,
+    /// The times of the messages that wait for groups and queues in the partitions led here.
+    pub(crate) oldest: Arc<OldestMessages>,
 }
 
 /// The lag at each position that this server keeps.
@@ -105,8 +111,8 @@ pub(crate) struct EndHistories {
     pub(crate) partitions: HashMap<(StreamId, PartitionId), EndHistory>,
 }
 
-/// When the end of a partition was first seen at each offset, ascending. It tells the age of a message without reading
-/// it: a read would cost disk time for every group that is behind, and would resume a paused partition.
+/// When the end of a partition was first seen at each offset, ascending. It gives a lower bound for the age of a
+/// message that cannot be read: its partition is paused, its leader does not answer, or the archive is away.
 #[derive(Debug, Default)]
 pub(crate) struct EndHistory {
     start: Offset,

@@ -103,7 +103,7 @@ impl PeerInbox for Inbox {
                 }
                 Call::AccessStatus(it) => Answer::AccessStatus(node.access_status(it.version_min).await),
                 Call::Report(it) => Answer::Report(Some(Box::new(broker.admin().report(it).await))),
-                Call::Committed(it) => Answer::Committed(node.led_committed(it.0).await),
+                Call::Committed(it) => Answer::Committed(node.led_committed(it).await),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
                 Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),
                 Call::OpenName(it) => Answer::OpenName(transactions.open_here(it).await),
@@ -118,7 +118,7 @@ impl PeerInbox for Inbox {
                 Call::Take(it) => Answer::Take(broker.queues().take_here(it).await),
                 Call::Settle(it) => Answer::Settle(broker.queues().settle_here(it).await),
                 Call::Links(it) => Answer::Links(broker.links().answer_here(it.0).await),
-                Call::QueueProgress(it) => Answer::QueueProgress(broker.queues().progress_here(it)),
+                Call::QueueProgress(it) => Answer::QueueProgress(broker.queues().progress_here(it).await),
                 Call::ChangeQueuePartition(it) => {
                     Answer::ChangeQueuePartition(broker.queues().change_partition_here(it).await)
                 }

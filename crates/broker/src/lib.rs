@@ -146,10 +146,10 @@ pub use publish::{
     SubjectRefusal, SubjectReply, SubjectSubscriber, SubjectSubscribers, Waiting,
 };
 pub use queues::{
-    BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, GiveQueue, PutQueue,
-    PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay, SETTLE_TICKETS_MAX,
-    SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage,
-    UseQueue, named_streams, rights_for_copies, targets_of,
+    BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
+    IfGone, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay,
+    ReplayObstacle, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange,
+    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams, rights_for_copies, targets_of,
 };
 pub use read::{
     JoinGroupError, LeaveGroupError, LedPartition, NotLed, PartitionMove, ReportCoordinatorError, SeekMode,

@@ -1,6 +1,7 @@
 //! What the links to other clusters need of a broker. They are the servers' own work, so no call here checks a right.
 
 mod positions;
+mod queue_states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

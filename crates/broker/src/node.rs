@@ -16,7 +16,7 @@ use liftbridge_pool::ComputePool;
 use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, offsets_in_gaps};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::access_follower::AccessNotifier;
 use crate::cluster::ClusterMember;
@@ -26,7 +26,7 @@ use crate::external_subscribers::ExternalSubscribers;
 use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::link_service::LinkService;
-use crate::peers::calls::AskCommitted;
+use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
 use crate::queue_state::ActiveQueues;
 use crate::reports::{CommittedOffsets, CommittedRanges, ShownSetting};
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
@@ -40,6 +40,27 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the leaders may take to name the ends of their partitions.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(1);
+/// When a leader answers at the latest, even if it has not read the oldest message at each position.
+const OLDEST_TIMEOUT: Duration = Duration::from_millis(600);
+/// The most positions in one question to a leader. The ages at the others stay unknown.
+const POSITIONS_MAX: usize = 30_000;
+
+/// What the leaders have answered about some positions.
+#[derive(Debug, Default)]
+pub(crate) struct Backlogs {
+    pub(crate) logs: BTreeMap<(StreamId, PartitionId), CommittedOffsets>,
+    pub(crate) oldest: BTreeMap<ReadPosition, OldestMessage>,
+}
+
+impl Backlogs {
+    /// The times of the first message at or after a position.
+    pub(crate) fn times_at(&self, position: ReadPosition) -> OldestTimes {
+        if self.logs.get(&position.key()).is_some_and(|log| log.is_end(position.offset)) {
+            return OldestTimes::NoMessage;
+        }
+        self.oldest.get(&position).map_or(OldestTimes::Unknown, |oldest| oldest.times)
+    }
+}
 
 /// The state of one running broker, shared by every handle on it.
 pub(crate) struct Node {
@@ -149,22 +170,49 @@ impl Node {
 
     /// The committed messages of these partitions. Asks each leader once, and leaves out one that does not answer.
     pub(crate) async fn ask_committed(&self, partitions: BTreeSet<(StreamId, PartitionId)>) -> CommittedRanges {
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for key @ (stream, partition) in partitions {
-            if let Some(leader) =
-                self.replicas.streams.get_by_id(stream).and_then(|it| it.partition(partition)?.leader())
-            {
-                by_leader.entry(leader).or_default().push(key);
+        self.ask_leaders(partitions, BTreeSet::new()).await.logs.into_iter().collect()
+    }
+
+    /// The same for the partitions of these positions, with the oldest message that waits at each position.
+    pub(crate) async fn ask_backlogs(&self, positions: BTreeSet<ReadPosition>) -> Backlogs {
+        let partitions = positions.iter().map(|position| position.key()).collect();
+        self.ask_leaders(partitions, positions).await
+    }
+
+    async fn ask_leaders(
+        &self,
+        partitions: BTreeSet<(StreamId, PartitionId)>,
+        positions: BTreeSet<ReadPosition>,
+    ) -> Backlogs {
+        let leader_of = |(stream, partition)| self.replicas.streams.get_by_id(stream)?.partition(partition)?.leader();
+        let mut calls = BTreeMap::<_, AskCommitted>::new();
+        for key in partitions {
+            if let Some(leader) = leader_of(key) {
+                calls.entry(leader).or_default().partitions.push(key);
             }
         }
-        let ask = |(leader, own)| async move {
-            timeout(LEADERS_TIMEOUT, self.member.ask(&leader, AskCommitted(own))).await.ok()?.ok()
-        };
-        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
+        for position in positions {
+            if let Some(call) = leader_of(position.key()).and_then(|leader| calls.get_mut(&leader))
+                && call.positions.len() < POSITIONS_MAX
+            {
+                call.positions.push(position);
+            }
+        }
+
+        let answers = calls.into_iter().map(|(leader, call)| async move {
+            timeout(LEADERS_TIMEOUT, self.member.ask(&leader, call)).await.ok()?.ok()
+        });
+        let mut backlogs = Backlogs::default();
+        for Committed { ranges, oldest } in join_all(answers).await.into_iter().flatten() {
+            backlogs.logs.extend(ranges);
+            backlogs.oldest.extend(oldest.into_iter().map(|message| (message.position, message)));
+        }
+        backlogs
     }
 
     /// The committed messages of those partitions that are led here, open or paused.
-    pub(crate) async fn led_committed(&self, partitions: Vec<(StreamId, PartitionId)>) -> CommittedRanges {
+    pub(crate) async fn led_committed(&self, AskCommitted { partitions, positions }: AskCommitted) -> Committed {
+        let deadline = Instant::now() + OLDEST_TIMEOUT;
         let looks = stream::iter(partitions.clone()).for_each_concurrent(LAG_LOOKS_MAX, |it| self.look_for_newest(it));
         let _ = timeout(LAG_LOOK_TIMEOUT, looks).await;
         let range = |key @ (stream, partition): (StreamId, PartitionId)| {
@@ -175,7 +223,9 @@ impl Node {
             let is_known = status.state == RunState::Paused || status.state == RunState::Open && replica.is_certain();
             is_known.then_some((key, CommittedOffsets::of(&status)))
         };
-        partitions.into_iter().filter_map(range).collect()
+        let logs = BTreeMap::from_iter(partitions.into_iter().filter_map(range));
+        let oldest = self.histories.oldest.find(&self.replicas, &logs, positions, deadline).await;
+        Committed { ranges: logs.into_iter().collect(), oldest }
     }
 }
 

@@ -14,6 +14,7 @@ mod admission;
 mod batch_publisher;
 mod burst;
 mod bursts;
+mod delays;
 mod forwarding;
 mod joining;
 mod late_relay;

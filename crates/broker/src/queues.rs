@@ -7,19 +7,25 @@
 //! | `storing` | the way to the states in `__queues`, and the upkeep of those that are kept here |
 //! | `leader_task` | the task of a queue at a leader: loads partitions, runs timers, writes states |
 //! | `worker` | a worker at a leader |
-//! | `taking` | takes and settles at any server, for workers without a connection |
+//! | `catching_up` | brings a queue without workers up to date |
+//! | `handover` | stores the locks before a planned change of leader |
+//! | `taking` | takes at any server, for workers without a connection |
+//! | `settling` | verdicts at any server |
 //! | `dead_lettering`, `reports` | dead letters and retry streams |
 //! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
+mod catching_up;
 mod dead_lettering;
 mod definitions;
 mod describing;
+mod handover;
 mod leader_task;
 mod owners;
 mod replaying;
 mod reports;
 mod seeking;
+mod settling;
 mod storing;
 mod taking;
 mod targets;
@@ -35,10 +41,14 @@ use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
 pub use definitions::{PutQueue, PutQueueMode, QueuePlan, RemoveQueue, StreamsChange};
 pub use describing::{DescribedQueue, QueuePartition};
 pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};
-pub use replaying::{DeadLetterCursor, DeadLetterFilter, DeadLetters, ReadDeadLetters, Replay, StoredDeadLetter};
+pub use replaying::{
+    DeadLetterCursor, DeadLetterFilter, DeadLetters, Discard, IfGone, ReadDeadLetters, Replay, ReplayObstacle,
+    StoredDeadLetter,
+};
 pub use seeking::{SeekQueue, SeekTo};
+pub use settling::{SETTLE_TICKETS_MAX, SettleResult};
 pub(crate) use storing::maintain_stores;
-pub use taking::{SETTLE_TICKETS_MAX, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
+pub use taking::{TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
 pub use targets::targets_of;
 pub use worker::QueueWorker;
 

@@ -214,6 +214,11 @@ impl CommittedOffsets {
         start > self.decided_end
     }
 
+    /// Whether no message waits for a reader at this position.
+    pub(crate) fn is_end(&self, position: Offset) -> bool {
+        position.max(self.start) >= self.message_end
+    }
+
     /// The offsets that count for lags and for numbers of messages.
     pub fn messages(&self) -> Range<Offset> {
         self.start..self.message_end
@@ -244,8 +249,11 @@ pub struct GroupLag {
     pub start: Offset,
     /// The end of its committed messages.
     pub end: Offset,
-    /// For how long this server has known of the oldest message that waits. The message is at least so old.
+    /// The age of the oldest message that waits, or a lower bound for it.
     pub behind_for: Duration,
+    /// Whether `behind_for` is only a lower bound, because the message cannot be read now. It then counts from the
+    /// first measurement that saw the message.
+    pub is_age_unknown: bool,
     /// The offsets behind the position that are known to have no message: takeovers have skipped them, or they are the
     /// markers before an open transaction.
     pub skipped: u64,
@@ -270,25 +278,43 @@ pub(crate) struct QueueMetrics {
     pub(crate) stream: StreamName,
     /// `None` if a leader has not answered.
     pub(crate) backlog: Option<u64>,
+    /// `None` if it is not known for some partition.
+    pub(crate) backlog_age: Option<Duration>,
+    pub(crate) delayed: u64,
+    /// The messages that wait for an earlier one with their key.
+    pub(crate) blocked: u64,
+    /// Those of the whole queue. `None` if a leader has not answered, or the queue takes no workers.
+    pub(crate) worker_count: Option<u64>,
+    pub(crate) is_paused: bool,
     pub(crate) pending: u64,
+    pub(crate) waiting: u64,
     pub(crate) dead_lettering: u64,
     pub(crate) pending_for: Duration,
     pub(crate) totals: Totals,
     /// Whether its owner lacks a right for its copies. `None` if that is not known.
-    pub(crate) is_blocked: Option<bool>,
+    pub(crate) owner_lacks_right: Option<bool>,
 }
 
 impl QueueMetrics {
+    /// The most that a scrape measures. Clients choose the names of queues.
+    pub(crate) const COUNT_MAX: usize = 5000;
+
     pub(crate) fn new(queue: GroupId, stream: StreamName) -> Self {
         Self {
             queue,
             stream,
             backlog: Some(0),
+            backlog_age: Some(Duration::ZERO),
+            delayed: 0,
+            blocked: 0,
+            worker_count: None,
+            is_paused: false,
             pending: 0,
+            waiting: 0,
             dead_lettering: 0,
             pending_for: Duration::ZERO,
             totals: Totals::default(),
-            is_blocked: None,
+            owner_lacks_right: None,
         }
     }
 }

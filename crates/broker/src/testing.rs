@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use liftbridge_partition::{MetadataUnavailable, NoMajority, PublishError};
-use liftbridge_types::{BrokerId, InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
+use liftbridge_types::{BrokerId, InvalidDelay, InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
 
 /// One of each reason why the metadata cannot be changed.
 pub fn metadata_errors() -> [MetadataUnavailable; 4] {
@@ -31,6 +31,7 @@ pub fn publish_errors() -> Vec<PublishError> {
         E::TooLarge { bytes: 9, limit: 8 },
         E::TooManyHeaders { headers: 9, limit: 8 },
         E::InvalidTimeToLive(InvalidTimeToLive),
+        E::InvalidDelay(InvalidDelay::Negative),
         E::InvalidMessageId(InvalidMessageId),
         E::StampNeedsAll,
         E::OutOfSequence { last },

@@ -112,9 +112,9 @@ pub use liftbridge_auth::{
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{
     AckPolicy, AppliedSetting, Compression, Header, Offset, PartSettings, PartitionId, ProducerEpoch, ProducerId,
-    QueueSettings, QueueStart, RegisteredSchema, SchemaCheck, SchemaDefinition, SchemaName, SchemaReference,
-    SchemaSettings, SchemaType, Sequence, SettingOverrides, StreamCompression, StreamSetting, SubjectVersion,
-    SyncPolicy, Timestamp, group_of_cursor,
+    QueueOrder, QueueSettings, QueueStart, RegisteredSchema, SchemaCheck, SchemaDefinition, SchemaName,
+    SchemaReference, SchemaSettings, SchemaType, Sequence, SettingOverrides, StreamCompression, StreamSetting,
+    SubjectVersion, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use liftbridge_types::{
     DescribedSetting, LinkFact, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs,

@@ -5,6 +5,7 @@ mod desk;
 mod job;
 mod link;
 mod operating;
+mod outbox;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +19,7 @@ use tokio::task::JoinHandle;
 use crate::client::Client;
 use crate::error::{CallError, QueueError};
 use crate::subscribe::Envelope;
-use desk::{Delivery, Handout, Shared};
+use desk::{Delivery, Handout, Options, Shared};
 pub use job::{Job, Settled};
 pub use operating::{
     DeadLetter, DeadLetterFilter, DeadLetters, QueueChanges, QueueDefinition, QueueInfo, QueuePartitionInfo, QueueSeek,
@@ -27,6 +28,8 @@ pub use operating::{
 
 /// The limit of [`QueueBuilder::at_once`].
 const AT_ONCE_MAX: usize = 65_536;
+/// The default of [`QueueBuilder::extend_for`].
+const EXTENSION_TIME: Duration = Duration::from_hours(1);
 /// How long [`Queue::close`] waits.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -49,7 +52,14 @@ impl Client {
     /// ```
     pub fn queue(&self, name: impl Into<String>) -> QueueBuilder {
         let member = format!("rust-{}-{:04x}", std::process::id(), rand::random::<u16>());
-        QueueBuilder { client: self.clone(), name: name.into(), member, at_once: 1 }
+        let options = Options {
+            queue: name.into(),
+            member,
+            at_once: 1,
+            extension_time: EXTENSION_TIME,
+            has_independent_jobs: false,
+        };
+        QueueBuilder { client: self.clone(), options }
     }
 }
 
@@ -58,21 +68,35 @@ impl Client {
 #[must_use = "nothing happens before `open`"]
 pub struct QueueBuilder {
     client: Client,
-    name: String,
-    member: String,
-    at_once: usize,
+    options: Options,
 }
 
 impl QueueBuilder {
     /// The most messages that the worker holds, begun or not: 1 to 65,536, and 1 by default. More are faster, and
     /// other workers get none of them meanwhile.
-    pub fn at_once(self, count: usize) -> Self {
-        Self { at_once: count.clamp(1, AT_ONCE_MAX), ..self }
+    pub fn at_once(mut self, count: usize) -> Self {
+        self.options.at_once = count.clamp(1, AT_ONCE_MAX);
+        self
     }
 
     /// The name under which operators see the worker. The default has the id of the process.
-    pub fn member(self, name: impl Into<String>) -> Self {
-        Self { member: name.into(), ..self }
+    pub fn member(mut self, name: impl Into<String>) -> Self {
+        self.options.member = name.into();
+        self
+    }
+
+    /// For how long after its delivery the lock of a message is extended: an hour by default. After that the lock
+    /// expires, so a job that hangs does not keep its message for ever.
+    pub fn extend_for(mut self, time: Duration) -> Self {
+        self.options.extension_time = time;
+        self
+    }
+
+    /// Promises that a [`Job::retry`] is always about its own message, and never about a whole batch. Without that,
+    /// servers deliver messages that have failed together one at a time, to find the bad one.
+    pub fn independent_jobs(mut self) -> Self {
+        self.options.has_independent_jobs = true;
+        self
     }
 
     /// Joins the queue.
@@ -80,10 +104,10 @@ impl QueueBuilder {
     /// # Errors
     /// When there is no such queue, the client lacks a right, or no broker answers.
     pub async fn open(self) -> Result<Queue, QueueError> {
-        let Self { client, name, member, at_once } = self;
-        let (router, shared) = (Arc::clone(client.router()), Arc::new(Shared::new(name, member, at_once)));
-        let (time, address) =
-            (router.limits().request_timeout, router.cache().addresses().first().map(ToString::to_string));
+        let router = Arc::clone(self.client.router());
+        let shared = Arc::new(Shared::new(self.options));
+        let time = router.limits().request_timeout;
+        let address = router.cache().addresses().first().map(ToString::to_string);
         let queue = Queue { task: tokio::spawn(link::keep_links(router, Arc::clone(&shared))), shared, present: None };
         let opened = queue.shared.until(|desk| desk.failure.clone().map(Err).or(desk.is_open.then_some(Ok(()))));
         let late = || CallError::timed_out(&address.unwrap_or_default(), "no answer in time");
@@ -93,8 +117,9 @@ impl QueueBuilder {
     }
 }
 
-/// A worker of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs for an hour at
-/// most. It waits out failures of servers and connections.
+/// A worker of a queue. It gets each message alone, as a [`Job`], and extends the locks of its jobs. It waits out
+/// failures of servers and connections. Its jobs go on through a restart or a planned change of leader, and their
+/// outcomes count.
 ///
 /// Dropping it is like [`Self::close`] without the wait.
 #[derive(Debug)]
@@ -141,7 +166,7 @@ impl Queue {
     /// Why it reaches no server now. It goes on trying, so [`Self::next`] just waits.
     pub fn trouble(&self) -> Option<CallError> {
         let desk = self.shared.desk.lock();
-        desk.last_trouble.clone().filter(|_| !desk.links.values().any(|link| link.is_connected))
+        desk.last_trouble.clone().filter(|_| desk.connected_count() == 0)
     }
 
     /// Takes no more messages, and releases those that were not begun, so their attempts do not count. The future waits
@@ -154,7 +179,6 @@ impl Queue {
     fn begin_closing(&mut self) {
         self.present = None;
         self.shared.desk.lock().close();
-        self.shared.news.notify_waiters();
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_broker::{
-    Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, PutQueue, Queue, QueuePlan,
-    ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams,
-    record_bytes,
+    Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, IfGone, PutQueue, Queue,
+    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue,
+    named_streams, record_bytes,
 };
 use liftbridge_queues::{QueueError, retry_stream};
 use thiserror::Error;
@@ -78,13 +78,14 @@ governed! {
     RemoveQueue as "RemoveQueue": |it| it.0;
     SeekQueue as "SeekQueue": |it| it.queue;
     Replay as "ReplayDeadLetters": |replay| replay.letters.queue, and to_replay(replay);
+    Discard as "DiscardDeadLetters": |discard| discard.0.queue, and to_read_letters(&discard.0.queue);
 }
 
 /// What a replay needs besides the rights of a worker.
 fn to_replay(replay: &Replay) -> Vec<Need<'_>> {
     let queue = &replay.letters.queue;
     let mut needs = Vec::from_iter(to_read_letters(queue));
-    if replay.publishes {
+    if replay.if_gone != IfGone::Keep {
         needs.extend(named_streams(queue).map(|stream| Need::on(Action::Publish, stream)));
     }
     needs
@@ -146,7 +147,7 @@ impl NeedsRights for QueuePlan {
 
 impl Change for QueuePlan {
     fn details(&self) -> String {
-        let settings = self.after.texts().iter().map(|(name, text)| format!(" {name}={text}"));
+        let settings = self.after.texts_of_clients().map(|(name, text)| format!(" {name}={text}"));
         let owner = self.after.owner().map(|owner| format!(" owner={}", owner.name())).unwrap_or_default();
         format!(
             "streams={}{}{owner}",
@@ -176,7 +177,16 @@ impl Change for SeekQueue {
 impl Change for Replay {
     fn details(&self) -> String {
         let ReadDeadLetters { filter, from, .. } = &self.letters;
-        format!("partition={} from={} publish={} {filter:?}", from.partition, from.offset, self.publishes)
+        let publishes = self.if_gone != IfGone::Keep;
+        let overwrite = if self.if_gone == IfGone::Overwrite { " overwrite=true" } else { "" };
+        format!("partition={} from={} publish={publishes}{overwrite} {filter:?}", from.partition, from.offset)
+    }
+}
+
+impl Change for Discard {
+    fn details(&self) -> String {
+        let ReadDeadLetters { filter, from, .. } = &self.0;
+        format!("partition={} from={} {filter:?}", from.partition, from.offset)
     }
 }
 
@@ -257,11 +267,25 @@ impl Caller {
             for stream in plan.missing.clone() {
                 self.change(stream, |stream| broker.queues().make_stream(stream)).await??;
             }
+            let copies_more = plan.copies_more();
             if let Some(queue) = self.change(plan, |plan| broker.queues().put(plan)).await?? {
+                if copies_more {
+                    self.raise_replicas(broker, &queue).await;
+                }
                 return Ok(queue);
             }
         }
         Err(QueueError::unavailable("other clients are changing the queue").into())
+    }
+
+    /// Gives the queue's own streams enough replicas, if the client may. Otherwise the queue's description asks for it.
+    async fn raise_replicas(&self, broker: &Broker, queue: &Queue) {
+        for request in broker.queues().missing_replicas(queue) {
+            if self.may(request.need()) {
+                // The queue is changed already, so a failure here must not fail the request.
+                let _ = self.change(request, |request| broker.admin().move_replicas(request)).await;
+            }
+        }
     }
 
     /// Deletes a queue.
@@ -278,7 +302,10 @@ impl Caller {
     /// # Errors
     /// See [`QueueRefusal`].
     pub async fn seek_queue(&self, broker: &Broker, request: SeekQueue) -> Result<(), QueueRefusal> {
-        Ok(self.change(request, |request| broker.queues().seek(request)).await??)
+        let queue = Arc::clone(&request.queue);
+        self.change(request, |request| broker.queues().seek(request)).await??;
+        broker.queues().supersede_letters_of_backlog(&queue).await;
+        Ok(())
     }
 
     /// The queues that the client may describe, by name.
@@ -320,6 +347,14 @@ impl Caller {
         Ok(found)
     }
 
+    /// Discards a part of the dead letters of a queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    pub async fn discard(&self, broker: &Broker, letters: ReadDeadLetters) -> Result<DeadLetters, QueueRefusal> {
+        Ok(self.change(Discard(letters), |request| broker.queues().discard(request)).await??)
+    }
+
     /// Replays a part of the dead letters of a queue.
     ///
     /// # Errors
@@ -329,7 +364,7 @@ impl Caller {
         if queue.settings().reports {
             self.confirm(&Need::on(Action::Publish, &retry_stream(queue.name.as_str())))?;
         }
-        if queue.settings().reports || request.publishes {
+        if queue.settings().reports || request.if_gone != IfGone::Keep {
             // One call copies a bounded part, and the next one waits for it.
             self.wait_for_turn(Limit::Produce, 0, None).await?;
         }

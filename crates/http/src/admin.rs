@@ -1,7 +1,11 @@
-//! Administration of streams and groups under `/v1`. The console has the same routes below `/console/api`.
+//! Administration of streams, groups and queues under `/v1`. The console has the same routes below `/console/api`.
 
+mod dead_letter_changes;
+mod dead_letters;
 mod group_changes;
 mod groups;
+mod queue_changes;
+mod queues;
 mod settings;
 mod stream_changes;
 mod stream_description;
@@ -18,6 +22,7 @@ use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::dead_letters::{LetterPage, LetterQuery, LetterRow, cursor_text};
 pub(crate) use self::group_changes::{MoveRequest, Moved};
 pub(crate) use self::survey::{Survey, summed};
 use crate::context::{Api, Caller};
@@ -32,6 +37,9 @@ pub(crate) const STREAM: Known = &[PAGE];
 pub(crate) const GROUPS: Known = &[PAGE, &["find"]];
 pub(crate) const GROUP: Known = &[PAGE, &["protocol"]];
 pub(crate) const MOVE: Known = &[&["protocol"]];
+pub(crate) const QUEUES: Known = &[PAGE, &["find"]];
+pub(crate) const QUEUE: Known = &[PAGE];
+pub(crate) const DEAD_LETTERS: Known = &[&["from", "limit", "reason", "values"]];
 
 const ROWS_DEFAULT: u64 = 100;
 const ROWS_MAX: u64 = 10_000;
@@ -43,7 +51,10 @@ pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Resul
     let is_change = head.method != Method::GET;
     // A browser would send its user's login along with the request of any page.
     if is_change && head.headers.contains_key(header::ORIGIN) {
-        return Err(Refusal::new(Code::Forbidden, "a web page cannot change streams or groups: use the console"));
+        return Err(Refusal::new(
+            Code::Forbidden,
+            "a web page cannot change streams, groups or queues: use the console",
+        ));
     }
     let caller = api.caller(&Requester::of(head)).await?;
     if is_change && !api.is_on_loopback && caller.gate.identity().is_anonymous() {
@@ -96,6 +107,43 @@ pub(crate) async fn answer(
             let parameters = query(MOVE)?;
             let request = read(api, head, body).await?;
             json_answer(StatusCode::OK, group_changes::move_group(caller, &name, parameters, request).await?)
+        }
+        _ => Box::pin(answer_about_queues(api, caller, head, &parts, body)).await?,
+    })
+}
+
+async fn answer_about_queues(
+    api: &Api,
+    caller: &Caller,
+    head: &Parts,
+    parts: &[&str],
+    body: Body,
+) -> Result<Response, Refusal> {
+    let name = percent_decode_str(parts.get(1).unwrap_or(&"")).decode_utf8_lossy();
+    let query = |known| Parameters::parse(head.uri.query(), known);
+    if head.method != Method::GET {
+        query(&[])?;
+    }
+    let done = |()| StatusCode::NO_CONTENT.into_response();
+    Ok(match (head.method.as_str(), parts) {
+        ("GET", ["queues"]) => json_answer(StatusCode::OK, queues::list(caller, query(QUEUES)?).await?),
+        ("GET", ["queues", _]) => json_answer(StatusCode::OK, queues::describe(caller, &name, query(QUEUE)?).await?),
+        ("GET", ["queues", _, "dead"]) => {
+            // Sorting the keys would parse the values, and round their numbers.
+            json_line(StatusCode::OK, &dead_letters::list(caller, head, &name, query(DEAD_LETTERS)?).await?)
+        }
+        ("POST", ["queues"]) => {
+            json_answer(StatusCode::CREATED, queue_changes::create(caller, read(api, head, body).await?).await?)
+        }
+        ("PATCH", ["queues", _]) => done(queue_changes::alter(caller, &name, read(api, head, body).await?).await?),
+        ("DELETE", ["queues", _]) => done(queue_changes::delete(caller, &name).await?),
+        ("POST", ["queues", _, "replay"]) => {
+            let choice = read(api, head, body).await?;
+            json_answer(StatusCode::OK, dead_letter_changes::replay(caller, &name, choice).await?)
+        }
+        ("POST", ["queues", _, "discard"]) => {
+            let choice = read(api, head, body).await?;
+            json_answer(StatusCode::OK, dead_letter_changes::discard(caller, &name, choice).await?)
         }
         _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
     })

@@ -22,7 +22,8 @@ use super::{admin, browsers, login, publish, queues, read, registry};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
-const PUBLISH: &[&str] = &["ack", "partition", "bad_rows", "ttl", "expected_offset", "offsets", "timeout"];
+const PUBLISH: &[&str] =
+    &["ack", "partition", "bad_rows", "ttl", "delay", "deliver_at", "expected_offset", "offsets", "timeout"];
 const ROWS: &[&str] = &["key_field", "schema_version", "message", "extra"];
 const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "types", "short_rows", "quotes"];
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
@@ -74,6 +75,11 @@ const ROUTES: &[Route] = &[
     ("/v1/groups", Handler::Admin(&["GET"]), admin::GROUPS),
     ("/v1/groups/{group}", Handler::Admin(&["GET", "DELETE"]), admin::GROUP),
     ("/v1/groups/{group}/move", Handler::Admin(&["POST"]), admin::MOVE),
+    ("/v1/queues", Handler::Admin(&["GET", "POST"]), admin::QUEUES),
+    ("/v1/queues/{queue}", Handler::Admin(&["GET", "PATCH", "DELETE"]), admin::QUEUE),
+    ("/v1/queues/{queue}/dead", Handler::Admin(&["GET"]), admin::DEAD_LETTERS),
+    ("/v1/queues/{queue}/replay", Handler::Admin(&["POST"]), &[]),
+    ("/v1/queues/{queue}/discard", Handler::Admin(&["POST"]), &[]),
     ("/v1/queues/{queue}/take", Handler::Take, &[&["limit", "wait", "values"]]),
     ("/v1/queues/{queue}/settle", Handler::Settle, &[]),
     ("/write", Handler::InfluxWrite(Version::One), &[&["db", "rp", "precision", "consistency"]]),

@@ -17,7 +17,7 @@ use super::parameters::header_text;
 use super::refusal::{Code, Refusal, quoted};
 
 /// The request headers that a page may set, besides those that begin with `x-liftbridge-`.
-const ALLOWED_HEADERS: [&str; 10] = [
+const ALLOWED_HEADERS: [&str; 12] = [
     "accept",
     "authorization",
     "client-id",
@@ -27,6 +27,8 @@ const ALLOWED_HEADERS: [&str; 10] = [
     "liftbridge-duplicate",
     "liftbridge-message-id",
     "last-event-id",
+    "liftbridge-delay",
+    "liftbridge-deliver-at",
     "prefer",
 ];
 

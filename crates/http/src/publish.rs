@@ -109,8 +109,8 @@ pub(super) async fn ingest(
         counter!(HTTP_ROWS, "format" => plan.options.layout.format().name(), "outcome" => outcome).increment(count);
     };
     let keyless = plan.idempotency.partition(&stream).unwrap_or_else(|| api.next_partition(&stream));
-    let routing =
-        Routing { context: (&plan.context, api.message_bytes_max), stream: &stream, named: plan.partition, keyless };
+    let context = (&plan.context, api.message_bytes_max);
+    let routing = Routing { broker: &caller.broker, context, stream: &stream, named: plan.partition, keyless };
     let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
     let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
     // A quota needs the size of the rows in advance.

@@ -10,28 +10,19 @@ use liftbridge_broker::{
     Classified, Decoding, SettleResult, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, record_memory_bytes,
 };
 use liftbridge_gate::{QueueRefusal, Taken};
-use liftbridge_pool::Claim;
 use liftbridge_queues::{QueueError, Verdict};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, timeout_at};
 
 use crate::context::{Api, Caller, name_in};
 use crate::login::Requester;
 use crate::parameters::{Known, Parameters};
 use crate::publish::RequestBody;
-use crate::read::{DecodeStep, DecodedJson, Values, write_message};
+use crate::read::{DecodedValues, StreamRecord, Values, decode_first, write_message};
 use crate::refusal::{Code, Refusal, json_line};
 
 /// The most bytes of the body of a `settle`.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// A take with decoded values is full at this size.
-const DECODED_BYTES_TARGET: usize = 1024 * 1024;
-
-/// How long a take waits for its first decoded value, and for the further ones. Their locks are running meanwhile.
-const FIRST_VALUE_TIME_MAX: Duration = Duration::from_secs(10);
-const FURTHER_VALUES_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// One element of that body.
 #[derive(Deserialize)]
@@ -78,7 +69,11 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         if !memory.try_resize(unsent.messages.iter().map(|it| record_memory_bytes(&it.record)).sum()) {
             return Err(memory.refuse().into());
         }
-        decoded = Box::pin(decode_first(&caller, &unsent.messages, &memory)).await?;
+        let mut records = Vec::new();
+        for TakenMessage { route, record, .. } in &unsent.messages {
+            records.push(StreamRecord { stream: route.stream.as_str(), record });
+        }
+        decoded = Box::pin(decode_first(&caller, &records, &memory, Decoding::decode)).await?;
         count = decoded.values.len();
     }
 
@@ -108,36 +103,6 @@ impl Drop for Unsent<'_> {
     fn drop(&mut self) {
         self.caller.broker.queues().release(&self.messages);
     }
-}
-
-#[derive(Default)]
-struct DecodedValues {
-    values: Vec<DecodedJson>,
-    memory: Vec<Claim>,
-}
-
-/// The values of as many of the first messages as fit into one answer.
-async fn decode_first(caller: &Caller, messages: &[TakenMessage], memory: &Claim) -> Result<DecodedValues, Refusal> {
-    let mut decoded = DecodedValues::default();
-    let mut deadline = Instant::now() + FIRST_VALUE_TIME_MAX;
-    while let rest @ [next, ..] = &messages[decoded.values.len()..]
-        && let Some(bytes_target) = DECODED_BYTES_TARGET.checked_sub(decoded.memory.iter().map(Claim::size).sum())
-    {
-        let stream = next.route.stream.as_str();
-        let records =
-            rest.iter().take_while(|it| it.route.stream.as_str() == stream).map(|it| it.record.clone()).collect();
-        let step = DecodeStep { caller, stream, records, memory: memory.another(), bytes_target };
-        match timeout_at(deadline, step.run(Decoding::decode)).await {
-            Ok(outputs) => {
-                decoded.values.extend(outputs.each);
-                decoded.memory.push(outputs.memory);
-            }
-            Err(_) if decoded.values.is_empty() => return Err(memory.refuse().into()),
-            Err(_) => break,
-        }
-        deadline = deadline.min(Instant::now() + FURTHER_VALUES_TIME_MAX);
-    }
-    Ok(decoded)
 }
 
 /// No quota delays it: the locks would end meanwhile.

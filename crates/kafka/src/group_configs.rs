@@ -13,7 +13,7 @@ use liftbridge_groups::kafka::GroupRules;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::describe_configs::DescribeConfigsResourceResult;
 use liftbridge_queues::QueueError;
-use liftbridge_types::{QueueSettings, QueueStart, duration_text, parse_duration};
+use liftbridge_types::{QueueOrder, QueueSettings, QueueStart, duration_text, parse_duration};
 
 use crate::failure::Failure;
 use crate::session::Client;
@@ -33,6 +33,8 @@ enum Form {
     Lock,
     /// `latest`, `earliest` or `by_duration:PT1H`.
     Start,
+    /// `none` or `key`. The texts of the settings leave out `none`.
+    Order,
     /// Empty instead of `drop`.
     DeadLetter,
     /// It has no setting: milliseconds from this least value on, with their default.
@@ -47,6 +49,7 @@ const CONFIGS: &[(&str, Form)] = &[
     (CONSUMER_TIMES.session, Form::Millis(1000, |it| it.consumer_session_timeout_ms)),
     ("errors.deadletterqueue.copy.record.enable", Form::Same("dead-letter-body", ValueType::Boolean)),
     ("errors.deadletterqueue.topic.name", Form::DeadLetter),
+    ("liftbridge.order", Form::Order),
     ("liftbridge.retry", Form::Same("retry", ValueType::Text)),
     ("share.assignment.interval.ms", Form::Millis(0, |_| 0)),
     ("share.auto.offset.reset", Form::Start),
@@ -114,6 +117,7 @@ impl Form {
         match self {
             Self::Same(setting, _) => setting,
             Self::Lock => "lock",
+            Self::Order => "order",
             Self::Start => "start",
             Self::DeadLetter => "dead-letter",
             Self::Millis(..) | Self::Flag => config,
@@ -126,9 +130,9 @@ impl Form {
             (Self::DeadLetter, "") => "drop".to_owned(),
             // A topic of that name would silently get nothing.
             (Self::DeadLetter, _) => Some(value).filter(|name| *name != "drop")?.to_owned(),
-            (Self::Same(..), text) | (Self::Flag, text @ ("true" | "false")) | (Self::Start, text @ "earliest") => {
-                text.to_owned()
-            }
+            (Self::Same(..) | Self::Order, text)
+            | (Self::Flag, text @ ("true" | "false"))
+            | (Self::Start, text @ "earliest") => text.to_owned(),
             (Self::Lock, text) => duration_text(Duration::from_millis(text.parse().ok()?)),
             (Self::Start, "latest") => QueueStart::New.to_string(),
             (Self::Start, text) => QueueStart::Ago(iso_duration(text.strip_prefix("by_duration:p")?)?).to_string(),
@@ -145,6 +149,8 @@ impl Form {
         match (self, settings.start) {
             (Self::Same(setting, value_type), _) => (text(setting), value_type),
             (Self::Lock, _) => (settings.lock.as_millis().to_string(), ValueType::Int),
+            (Self::Order, _) if settings.order == QueueOrder::None => ("none".to_owned(), ValueType::Text),
+            (Self::Order, _) => (text("order"), ValueType::Text),
             (Self::Start, QueueStart::New) => ("latest".to_owned(), ValueType::Text),
             (Self::Start, QueueStart::Ago(ago)) => (format!("by_duration:PT{}", iso_time(ago)), ValueType::Text),
             (Self::Start, _) => (text("start"), ValueType::Text),

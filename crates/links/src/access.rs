@@ -6,11 +6,11 @@ use liftbridge_access_wire::Wire;
 use liftbridge_auth::{Named, Resource, Rule, Scope, Target};
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_client::CallError;
-use liftbridge_proto::v1::{LinkRulesResponse, PositionsRequest, Role};
+use liftbridge_proto::v1::{LinkRulesResponse, Role};
 
 use crate::Links;
 
-use crate::source::{group_name, positions_from_wire};
+use crate::source::{group_name, positions_from_wire, positions_request};
 
 impl Links {
     /// The source's rules for the linked streams and their groups, with the roles that they name. A renamed stream has
@@ -23,8 +23,7 @@ impl Links {
         let remote = self.remote(&link);
         let mut streams = self.linked_streams();
         streams.retain(|own| own.sources_in(&link.stored.cluster_id).any(|it| it.stream == own.name()));
-        let request =
-            PositionsRequest { streams: streams.iter().map(|it| it.name().to_owned()).collect(), known_digest: None };
+        let request = positions_request(streams.iter().map(|it| it.name().to_owned()).collect());
         let positions = remote.ask(|it| it.positions(request)).await?.groups;
         let groups = BTreeSet::from_iter(
             positions.into_iter().filter_map(positions_from_wire).map(|it| group_name(&it).to_owned()),

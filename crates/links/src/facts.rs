@@ -71,6 +71,12 @@ pub(crate) enum Note<'a> {
     GroupHasMembers {
         group: &'a str,
     },
+    QueueNeedsUpgrade {
+        group: &'a str,
+    },
+    QueueMemoryFull {
+        group: &'a str,
+    },
 }
 
 /// Why the copy of a partition needs an operator. Partitions and offsets are those of the source.
@@ -239,6 +245,14 @@ impl Note<'_> {
             Self::GroupHasMembers { group } => {
                 let text = format!("`{group}` has members here, so its position is not copied");
                 LinkFact { group: group.to_owned(), ..fact("group-has-members", text) }
+            }
+            Self::QueueNeedsUpgrade { group } => {
+                let text = format!("`{group}` is ordered or paused, so it is not copied: finalize the upgrade here");
+                LinkFact { group: group.to_owned(), ..fact("queue-needs-upgrade", text) }
+            }
+            Self::QueueMemoryFull { group } => {
+                let text = format!("`{group}` is copied without its state: raise `limits.queues.bytes`");
+                LinkFact { group: group.to_owned(), ..fact("queue-memory-full", text) }
             }
         };
         row.notes.push(fact.text.clone());

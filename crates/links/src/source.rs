@@ -2,18 +2,18 @@
 
 mod copying;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use liftbridge_auth::Action;
 use liftbridge_broker::{LinkError, LinkRefusal, PositionKind, Positions, QueueDefinition};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
 use liftbridge_proto::v1::{
-    DemoteRequest, DescribeSourceRequest, GroupPositions, LinkAnswer, LinkQuestion, PositionsRequest,
+    CopiedQueueState, DemoteRequest, DescribeSourceRequest, GroupPositions, LinkAnswer, LinkQuestion, PositionsRequest,
     PositionsResponse, SourceDescription, SourceStream,
 };
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{StreamName, group_of_cursor, matches_name};
+use liftbridge_types::{Offset, StreamName, group_of_cursor, matches_name};
 use prost::Message;
 
 use crate::Links;
@@ -124,10 +124,19 @@ impl Links {
         };
         let mut all = self.all_positions(&streams).await?;
         all.retain(may_see);
+        // An earlier release would fail at such a queue in each round, and never reach the positions behind it.
+        all.retain(|group| request.knows_order_and_pause || !group.queue.needs_delays_level());
 
-        let digest = crc32fast::hash(format!("{all:?}").as_bytes());
+        let mut digest = crc32fast::hash(format!("{all:?}").as_bytes());
         if request.known_digest == Some(digest) {
             all.clear();
+        } else if request.with_states {
+            let count = all.len();
+            all = self.local().with_queue_states(all).await;
+            // With the digest of the whole, the mirror would not ask again for the queues that are left out.
+            if all.len() < count {
+                digest = !digest;
+            }
         }
         Ok(PositionsResponse { digest, groups: all.into_iter().map(positions_to_wire).collect() })
     }
@@ -137,8 +146,8 @@ impl Links {
         if streams.is_empty() {
             return Ok(Vec::new());
         }
-        let positions = Some(PositionsRequest { streams: streams.iter().cloned().collect(), known_digest: None });
-        let question = LinkQuestion { positions, mirrors: Vec::new() }.encode_to_vec().into();
+        let positions = Some(positions_request(streams.iter().cloned().collect()));
+        let question = LinkQuestion { positions, ..LinkQuestion::default() }.encode_to_vec().into();
         let mut all = self.local().queue_positions(streams).await?;
         for answer in self.local().ask(&self.local().position_coordinators()?, question).await {
             let answer = answer.and_then(|bytes| LinkAnswer::decode(bytes).ok()).filter(|it| !it.is_partial);
@@ -188,6 +197,11 @@ impl Links {
     }
 }
 
+/// Asks for all positions in these streams, without the states of queues.
+pub(crate) fn positions_request(streams: Vec<String>) -> PositionsRequest {
+    PositionsRequest { streams, known_digest: None, with_states: false, knows_order_and_pause: true }
+}
+
 /// The name under which operators and rules know it.
 pub(crate) fn group_name(positions: &Positions) -> &str {
     group_of_cursor(&positions.name).filter(|_| positions.kind == PositionKind::Cursor).unwrap_or(&positions.name)
@@ -199,7 +213,11 @@ pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
 
 pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
     let Positions { kind, name, stream, offsets, texts, is_own, has_members, queue } = positions;
-    let QueueDefinition { settings, is_share_group, has_kafka_defaults } = queue;
+    let QueueDefinition { settings, is_share_group, has_kafka_defaults, .. } = queue;
+    let mut states = HashMap::new();
+    for (partition, state) in queue.states {
+        states.insert(partition, CopiedQueueState { next_offset: state.next_offset.get(), pages: state.pages });
+    }
     let kind = kind_name(kind).to_owned();
     let (partitions, offsets) = offsets.into_iter().unzip();
     let texts = texts.into_iter().collect();
@@ -216,13 +234,18 @@ pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
         settings,
         is_share_group,
         has_kafka_defaults,
+        states,
     }
 }
 
 /// `None` for a kind of a later release.
 pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
     let GroupPositions { name, stream, is_own, has_members, is_share_group, has_kafka_defaults, .. } = wire;
-    let queue = QueueDefinition { settings: wire.settings.into_iter().collect(), is_share_group, has_kafka_defaults };
+    let settings = wire.settings.into_iter().collect();
+    let mut queue = QueueDefinition { settings, is_share_group, has_kafka_defaults, ..QueueDefinition::default() };
+    for (partition, state) in wire.states {
+        queue.add_state(partition, Offset::new(state.next_offset), state.pages);
+    }
     let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
     let offsets = wire.partitions.into_iter().zip(wire.offsets).collect();
     let texts = wire.texts.into_iter().collect();

@@ -259,7 +259,12 @@ impl LinkService for Links {
     fn answer(&self, question: Bytes) -> BoxFuture<'_, Bytes> {
         let answering = async move {
             let mut answer = LinkAnswer::default();
-            let LinkQuestion { positions, mirrors } = LinkQuestion::decode(question).unwrap_or_default();
+            let LinkQuestion { positions, mirrors, replaced_queue } =
+                LinkQuestion::decode(question).unwrap_or_default();
+            if let Some(queue) = replaced_queue {
+                self.local().reload_queue(queue);
+                return Bytes::new();
+            }
             match positions {
                 Some(asked) => match self.local().local_positions(&asked.streams.into_iter().collect()).await {
                     Ok(positions) => answer.groups = positions.into_iter().map(positions_to_wire).collect(),

@@ -55,6 +55,9 @@ pub const QUEUES_LEVEL: u32 = 13;
 /// The feature level from which the copies of a queue need the rights of its owner.
 pub const QUEUE_OWNERS_LEVEL: u32 = 16;
 
+/// The feature level of delayed delivery, order by key and paused queues, and of tickets that outlast a restart.
+pub const DELAYS_LEVEL: u32 = 17;
+
 /// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
 pub const SCHEMAS_LEVEL: u32 = 14;
 

@@ -82,9 +82,9 @@ pub use codec::links::{decode_settings, encode_settings};
 pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, CONSUMER_GROUPS_LEVEL, ChangeInSync,
-    ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DeleteStream, DrainBroker, ElectUnclean,
-    FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup,
-    LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
+    ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL, DeleteStream, DrainBroker,
+    ElectUnclean, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX,
+    LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
     PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader,
     QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker,
     ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly,

@@ -118,7 +118,7 @@ pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use transactions::{JoinTicket, Joins, Marker, Outcome, Producer, Serial};
 pub use turn::PeerEvent;
 pub use write::{
-    Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, KafkaRefusal, MergeTerms, PublishBatch,
-    PublishOutcome, PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue, StreamPolicy, Writer,
-    cost_bytes, topic_config,
+    Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal,
+    MergeTerms, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue,
+    StreamPolicy, Writer, cost_bytes, topic_config,
 };

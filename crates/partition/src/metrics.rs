@@ -29,6 +29,7 @@ const REPAIRED: &str = "liftbridge_repaired_damage_total";
 const DUPLICATES: &str = "liftbridge_duplicates_total";
 const SEQUENCE_GAPS: &str = "liftbridge_sequence_gaps_total";
 const FENCED: &str = "liftbridge_fenced_total";
+const BAD_DELAYS: &str = "liftbridge_bad_delays_total";
 const PRODUCERS: &str = "liftbridge_producers";
 const PRODUCERS_BYTES: &str = "liftbridge_producers_bytes";
 const MESSAGE_IDS: &str = "liftbridge_message_ids";
@@ -68,6 +69,8 @@ pub struct Metrics {
     pub scrub_damage: Counter,
     /// Damaged ranges of messages that were fetched from another replica, and repairs of key files.
     pub repaired: Counter,
+    /// Messages whose bad delays were ignored, because their publishers would not hear a refusal.
+    pub bad_delays: Counter,
     scrub_finished: Gauge,
     pub(crate) duplicates_by_stamp: Counter,
     pub(crate) duplicates_by_id: Counter,
@@ -128,6 +131,7 @@ impl Metrics {
             scrubbed_bytes: metrics::counter!(SCRUBBED_BYTES),
             scrub_damage: metrics::counter!(SCRUB_DAMAGE),
             repaired: metrics::counter!(REPAIRED),
+            bad_delays: metrics::counter!(BAD_DELAYS),
             scrub_finished: metrics::gauge!(SCRUB_FINISHED),
             duplicates_by_stamp: metrics::counter!(DUPLICATES, "by" => "stamp"),
             duplicates_by_id: metrics::counter!(DUPLICATES, "by" => "id"),
@@ -206,6 +210,8 @@ fn describe() {
         Unit::Count,
         "Messages refused because another process has their producer's name."
     );
+    let bad_delays = "Messages with a bad delay whose publishers asked for no answer. Queues deliver them at once.";
+    metrics::describe_counter!(BAD_DELAYS, Unit::Count, bad_delays);
     metrics::describe_gauge!(PRODUCERS, Unit::Count, "Idempotent producers in memory, counted for each partition.");
     metrics::describe_gauge!(PRODUCERS_BYTES, Unit::Bytes, "Memory of these producers.");
     metrics::describe_gauge!(MESSAGE_IDS, Unit::Count, "Message ids in memory.");

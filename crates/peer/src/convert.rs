@@ -27,7 +27,8 @@ pub(crate) use groups::{
 pub(crate) use publish::{Routes, forwarded, outcome, publish};
 pub(crate) use replication::{partition_message, wire_partition_message};
 pub(crate) use report::{
-    asked, committed, report, report_request, wire_asked, wire_committed, wire_report, wire_report_request,
+    committed, committed_request, report, report_request, wire_committed, wire_committed_request, wire_report,
+    wire_report_request,
 };
 
 /// Another server sent an invalid message.

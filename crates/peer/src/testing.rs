@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::calls::{Answer, AskCommitted, AskExtent, Call, ForCoordinator, PeerCall, Propose};
+use liftbridge_broker::calls::{Answer, AskCommitted, AskExtent, Call, Committed, ForCoordinator, PeerCall, Propose};
 use liftbridge_broker::{
     Command, CursorError, FoundCursor, HeartbeatAnswer, Join, JoinAnswer, PartitionExtent, PartitionMessage, PeerError,
     PeerInbox, Peers, ProposeAnswer, Publish, PublishError, PublishReply, Rejection, StoredPosition,
@@ -110,8 +110,9 @@ impl PeerInbox for Notebook {
                 Answer::FetchCursor(Ok(FoundCursor { position: request.name.partition.into(), stream: known }))
             }
             // Each partition has as many messages as its stream's id says.
-            Call::Committed(AskCommitted(asked)) => {
-                Answer::Committed(asked.into_iter().map(|key| (key, offsets_up_to(key.0.get()))).collect())
+            Call::Committed(AskCommitted { partitions, .. }) => {
+                let ranges = partitions.into_iter().map(|key| (key, offsets_up_to(key.0.get()))).collect();
+                Answer::Committed(Committed { ranges, oldest: Vec::new() })
             }
             Call::JoinTransaction(_) => return Box::pin(std::future::pending()),
             Call::WriteMarkers(call) => Answer::WriteMarkers(call.participants),

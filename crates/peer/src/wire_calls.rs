@@ -273,9 +273,9 @@ impl WireCall for AskReport {
 
 impl WireCall for AskCommitted {
     wire! { CommittedRequest -> CommittedAnswer;
-        |Self(asked)| v1::CommittedRequest { partitions: asked.into_iter().map(convert::wire_asked).collect() };
-        |ranges| convert::wire_committed(ranges);
-        |_, wire| Ok(Self(wire.partitions.into_iter().filter_map(convert::asked).collect()));
+        |call| convert::wire_committed_request(call);
+        |committed| convert::wire_committed(committed);
+        |_, wire| Ok(convert::committed_request(wire));
         |wire| Ok(convert::committed(wire));
     }
 }

@@ -7,7 +7,8 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::Batch;
 use liftbridge_types::{Offset, Timestamp};
 
-use crate::state::{Progress, State, StreamPartition};
+use crate::progress::Progress;
+use crate::state::{State, StreamPartition};
 use crate::ticket::Settlement;
 
 /// A request to the [`Store`](crate::Store) that has the states of a queue.
@@ -78,7 +79,7 @@ pub struct Delivery {
     pub tries: u16,
     /// See [`Ticket::serial`](crate::Ticket::serial).
     pub serial: u64,
-    /// Whether it is a suspect, which its worker must hold alone.
+    /// Whether it is a suspect, which must not run beside the suspects of other leaders.
     pub is_suspect: bool,
 }
 
@@ -117,7 +118,7 @@ pub struct RangeResult {
 pub struct AskProgress {
     /// The id of the queue.
     pub queue: u64,
-    /// Whether the leader loads the queue, because dead letters wait.
+    /// Whether the leader loads the queue, because dead letters wait or the stored figures are out of date.
     pub activates: bool,
 }
 

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use bytes::Bytes;
 use liftbridge_commitlog::{KAFKA_NULL_HEADER, Record};
 use liftbridge_types::{
-    DUPLICATE_HEADER, HEADER_COUNT_MAX, Header, MESSAGE_ID_HEADER, Message, NATS_MESSAGE_ID_HEADER, Offset,
-    PartitionId, StreamId, TIME_TO_LIVE_HEADER, Timestamp,
+    DELAY_HEADER, DELIVER_AT_HEADER, DUPLICATE_HEADER, HEADER_COUNT_MAX, Header, MESSAGE_ID_HEADER, Message,
+    NATS_MESSAGE_ID_HEADER, Offset, PartitionId, StreamId, TIME_TO_LIVE_HEADER, Timestamp,
 };
 
 use crate::state::Reason;
@@ -16,9 +16,10 @@ const DEAD_LETTER_PREFIX: &str = "Liftbridge-Dead-";
 const RETRY_PREFIX: &str = "Liftbridge-Retry-";
 /// Kafka's own dead letters have these.
 const KAFKA_DLQ_PREFIX: &str = "__dlq.errors.";
-/// These headers of the original get the prefix `Original-`. Otherwise the copy would expire, or be dropped as a
-/// duplicate.
-const RENAMED_HEADERS: [&str; 4] = [MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, DUPLICATE_HEADER, TIME_TO_LIVE_HEADER];
+/// These headers of the original get the prefix `Original-`. Otherwise the copy would expire, be delayed again, or be
+/// dropped as a duplicate.
+const RENAMED_HEADERS: [&str; 6] =
+    [MESSAGE_ID_HEADER, NATS_MESSAGE_ID_HEADER, DUPLICATE_HEADER, TIME_TO_LIVE_HEADER, DELAY_HEADER, DELIVER_AT_HEADER];
 /// The prefix of the message id of each copy.
 const ID_PREFIX: &str = "__queue:";
 
@@ -64,6 +65,8 @@ impl Origin {
 pub struct DeadLetter {
     /// The queue in which it has failed.
     pub queue: String,
+    /// When that queue was created. `None` if an earlier release has made the queue or the letter.
+    pub queue_created_at: Option<Timestamp>,
     /// Where it was published.
     pub origin: Origin,
     /// How often it was delivered.
@@ -79,7 +82,7 @@ pub struct DeadLetter {
 impl DeadLetter {
     /// The letter about `record`. A stream stores only one message with the same `id`.
     pub fn copy_of(&self, record: &Record, id: &str) -> Message {
-        let Self { queue, origin, tries, reason, error, has_body } = self;
+        let Self { queue, queue_created_at, origin, tries, reason, error, has_body } = self;
         let own = [
             ("Reason", reason.name().to_owned()),
             ("Error", error.clone()),
@@ -97,6 +100,9 @@ impl DeadLetter {
         let own =
             own.into_iter().chain(origin.header_values()).map(|(name, text)| header(DEAD_LETTER_PREFIX, name, text));
         let mut added = Vec::from_iter(own.chain(of_kafka.map(|(name, text)| header(KAFKA_DLQ_PREFIX, name, text))));
+        if let Some(time) = queue_created_at {
+            added.push(header(DEAD_LETTER_PREFIX, "Queue-Created", time.as_nanos().to_string()));
+        }
         if *has_body {
             return copy(record, added, id);
         }
@@ -107,10 +113,20 @@ impl DeadLetter {
         copy(&Record { key: None, value: Bytes::new(), headers: Vec::new(), ..*record }, added, id)
     }
 
+    /// Whether the queue that was created at this time has made the letter, and not another one of the same name.
+    pub fn is_of_queue_created_at(&self, created_at: Option<Timestamp>, stored_at: Timestamp) -> bool {
+        match self.queue_created_at {
+            Some(named) => created_at == Some(named),
+            // During an upgrade, servers of an earlier release make letters for a new queue too.
+            None => created_at.is_none_or(|created_at| created_at <= stored_at),
+        }
+    }
+
     /// `None` if the record is no dead letter.
     pub fn of(record: &Record) -> Option<Self> {
         Some(Self {
             queue: parse_header(record, DEAD_LETTER_PREFIX, "Queue")?,
+            queue_created_at: parse_header(record, DEAD_LETTER_PREFIX, "Queue-Created").map(Timestamp::from_nanos),
             origin: Origin::of(record, DEAD_LETTER_PREFIX)?,
             tries: parse_header(record, DEAD_LETTER_PREFIX, "Tries")?,
             reason: Reason::named(&parse_header::<String>(record, DEAD_LETTER_PREFIX, "Reason")?)?,
@@ -202,7 +218,15 @@ mod tests {
         let offset = Offset::new(7);
         let time = Timestamp::from_nanos(9);
         let origin = Origin { stream: "orders".into(), stream_id, partition: PartitionId::default(), offset, time };
-        DeadLetter { queue: "billing".into(), origin, tries: 5, reason: Reason::Tries, error: "no".into(), has_body }
+        DeadLetter {
+            queue: "billing".into(),
+            queue_created_at: Some(Timestamp::from_nanos(5)),
+            origin,
+            tries: 5,
+            reason: Reason::Tries,
+            error: "no".into(),
+            has_body,
+        }
     }
 
     fn names(message: &Message) -> Vec<&str> {
@@ -218,6 +242,34 @@ mod tests {
         assert_eq!(names(&copy)[..3], ["Original-liftbridge-message-id", "Original-Liftbridge-TTL", "traceparent"]);
         assert_eq!((&copy.key, &copy.value), (&record.key, &record.value));
         assert_eq!(DeadLetter::of(&stored(copy)), Some(letter(true)));
+    }
+
+    #[test]
+    fn a_copy_is_not_delayed_again() {
+        let record = message([(DELAY_HEADER, "5"), (DELIVER_AT_HEADER, "2026-12-24T10:00:00Z")]);
+        let retry = RetryHeaders { origin: letter(true).origin, tries: 2 }.copy_of(&record, "x");
+        let dead = letter(true).copy_of(&record, "x");
+        let replayed = copy_for_replay(&stored(dead.clone()), "y");
+        for copy in [retry, dead, replayed] {
+            assert_eq!(names(&copy)[..2], ["Original-Liftbridge-Delay", "Original-Liftbridge-Deliver-At"]);
+        }
+    }
+
+    #[test]
+    fn a_letter_belongs_to_the_queue_that_it_names_whatever_the_clocks_say() {
+        let at = Timestamp::from_nanos;
+        assert!(letter(true).is_of_queue_created_at(Some(at(5)), at(1)));
+        assert!(!letter(true).is_of_queue_created_at(Some(at(6)), at(9)));
+        assert!(!letter(true).is_of_queue_created_at(None, at(9)));
+    }
+
+    #[test]
+    fn a_letter_of_an_earlier_release_belongs_to_a_queue_that_is_older() {
+        let at = Timestamp::from_nanos;
+        let old = DeadLetter { queue_created_at: None, ..letter(true) };
+        assert!(old.is_of_queue_created_at(None, at(9)));
+        assert!(old.is_of_queue_created_at(Some(at(5)), at(9)));
+        assert!(!old.is_of_queue_created_at(Some(at(10)), at(9)));
     }
 
     #[test]
@@ -241,6 +293,6 @@ mod tests {
     fn the_letter_of_a_message_with_the_most_headers_can_be_stored() {
         let copy = letter(true).copy_of(&message([("a", "1"); HEADER_COUNT_MAX]), "x");
         assert_eq!(copy.headers.len(), HEADER_COUNT_MAX);
-        assert_eq!(copy.headers.last(), Some(&header("Liftbridge-Headers-Left-Out", "", "17".to_owned())));
+        assert_eq!(copy.headers.last(), Some(&header("Liftbridge-Headers-Left-Out", "", "18".to_owned())));
     }
 }

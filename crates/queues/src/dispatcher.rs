@@ -2,18 +2,25 @@
 //! The broker reads the messages, writes the states and copies the dead letters.
 //!
 //! Invariants:
-//! - Every offset before a partition's `next_offset` is done or in exactly one pending range.
+//! - Every offset before a partition's `next_offset` is done, delayed, blocked, or in exactly one pending range.
 //! - A message has at most one serial that settles it.
-//! - Each change of a pending range marks its page. A write has all marked pages and `next_offset`, so what is stored
+//! - Each change of such a message marks its page. A write has all marked pages and `next_offset`, so what is stored
 //!   was the whole state at one moment.
 //! - No ack, retry or reject is confirmed and no dead letter is published before the write with that change is
 //!   committed.
 
 mod admin;
 mod dead_lettering;
+mod delays;
 mod delivery;
+mod failing;
+mod handover;
+mod offers;
+mod ordering;
+mod removal;
 mod saving;
 mod settling;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod workers;
@@ -23,24 +30,39 @@ use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_coordinator::Millis;
-use liftbridge_types::{Offset, QueueSettings};
+use liftbridge_types::{Offset, QueueSettings, StreamId};
 
+use crate::deferred::{DeferredMessages, PageId, PageRead};
 use crate::pending_ranges::PendingRanges;
-use crate::state::{Head, Page, PendingRange, Phase, State, StreamPartition};
+use crate::state::{ABSENT_WORKER, ALL_OFFSETS, Head, Page, PendingRange, Phase, State, StreamPartition};
 
 pub use dead_lettering::{DeadLetterRange, DeadLetterResult};
-pub use delivery::{DeliveredOffsets, Offer};
+pub use delivery::DeliveredOffsets;
+pub use failing::retry_delay;
+pub use offers::{Offer, OfferKind};
+use ordering::KeyOrder;
 use saving::Writes;
 pub use saving::{Receipt, WriteOutcome};
-pub use settling::{AppliedSettlement, NotHeld, retry_delay};
-use workers::Workers;
-pub use workers::{Assignment, LeaveReason, Suspects, WorkerId};
+pub use settling::{AppliedSettlement, NotHeld};
+pub use workers::{Assignment, LeaveReason, WorkerId, WorkerKind};
+use workers::{SuspectPacing, Workers};
 
 /// The memory of a pending message that has a range of its own. Each counts so much from the start, because an answer
 /// can split a range and must never be refused.
 const PENDING_MESSAGE_BYTES: u64 = 256;
+/// What the lock of its key adds to that.
+const KEY_LOCK_BYTES: u64 = 128;
 /// The memory of a partition without pending messages.
 const PARTITION_BYTES: u64 = 512;
+
+/// What all servers of the cluster can read in a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFormat {
+    /// Only pending messages. Delays have no effect, and tickets end with their leadership.
+    Level13,
+    /// Also deferred messages, tickets and locks.
+    Level17,
+}
 
 /// One queue on one server.
 #[derive(Debug)]
@@ -49,13 +71,26 @@ pub struct Dispatcher {
     now: Millis,
     partitions: BTreeMap<StreamPartition, Partition>,
     pending: PendingRanges,
+    deferred: DeferredMessages,
+    /// The partitions whose keys have to be read before they deliver new messages.
+    reading_keys: BTreeSet<StreamPartition>,
     /// The partitions that have offsets from their `next_offset` on.
     with_backlog: BTreeSet<StreamPartition>,
     /// The partition that delivered new messages last. The others come first.
     last_served: Option<StreamPartition>,
+    /// With order by key, each ack can make another message available. So that a hot key starves no others, the
+    /// partitions take turns at those too, and new messages get every other turn.
+    last_available: Option<StreamPartition>,
+    is_turn_of_new: bool,
+    /// Whether this server stops. Then a delivery does not end a handover.
+    is_stopping: bool,
     /// Partitions whose new messages cannot be read, with the time of the next attempt.
     postponed: BTreeMap<StreamPartition, Millis>,
     workers: Workers,
+    suspects: SuspectPacing,
+    format: StateFormat,
+    /// The streams whose errors are kept only in memory.
+    confidential: BTreeSet<StreamId>,
     writes: Writes,
     /// How many more bytes it may take.
     free_bytes: u64,
@@ -76,6 +111,12 @@ struct Partition {
     saved_write: u64,
     /// Why its messages cannot be read.
     trouble: Option<String>,
+    /// Whether writes have the tickets and the locks: see `handover`.
+    saves_tickets: bool,
+    /// The page whose due times are being read.
+    page_read: Option<PageRead>,
+    /// `None` in a queue without order.
+    order: Option<KeyOrder>,
 }
 
 impl Dispatcher {
@@ -86,10 +127,18 @@ impl Dispatcher {
             now,
             partitions: BTreeMap::new(),
             pending: PendingRanges::default(),
+            deferred: DeferredMessages::default(),
+            reading_keys: BTreeSet::new(),
             with_backlog: BTreeSet::new(),
             last_served: None,
+            last_available: None,
+            is_turn_of_new: false,
+            is_stopping: false,
             postponed: BTreeMap::new(),
             workers: Workers::default(),
+            suspects: SuspectPacing::default(),
+            format: StateFormat::Level13,
+            confidential: BTreeSet::new(),
             writes: Writes::default(),
             free_bytes: u64::MAX,
         }
@@ -97,7 +146,24 @@ impl Dispatcher {
 
     /// The settings count from the next attempt on.
     pub fn set_settings(&mut self, settings: QueueSettings) {
+        let changes_order = self.settings.order != settings.order;
         self.settings = settings;
+        if changes_order {
+            for stream_partition in Vec::from_iter(self.partitions.keys().copied()) {
+                self.reset_order(stream_partition);
+            }
+        }
+    }
+
+    /// Tells what it may write.
+    pub fn set_format(&mut self, format: StateFormat) {
+        self.format = format;
+    }
+
+    /// Names the streams that are encrypted while the states are not. An error often quotes its message, so the errors
+    /// of their messages are not written to the store.
+    pub fn set_confidential_streams(&mut self, streams: BTreeSet<StreamId>) {
+        self.confidential = streams;
     }
 
     /// Tells how many more bytes it may take. Without any, it delivers no new message.
@@ -107,9 +173,21 @@ impl Dispatcher {
 
     /// The memory that it counts for.
     pub fn bytes(&self) -> u64 {
-        self.pending.count() * PENDING_MESSAGE_BYTES
-            + self.pending.error_bytes()
-            + self.partitions.len() as u64 * PARTITION_BYTES
+        self.pending_bytes() + self.deferred_bytes() + self.partitions.len() as u64 * PARTITION_BYTES
+    }
+
+    /// The part of that for pending messages.
+    pub fn pending_bytes(&self) -> u64 {
+        self.pending.count() * self.pending_message_bytes() + self.pending.error_bytes()
+    }
+
+    /// The part for delayed and blocked messages.
+    pub fn deferred_bytes(&self) -> u64 {
+        self.deferred.bytes()
+    }
+
+    fn pending_message_bytes(&self) -> u64 {
+        if self.is_ordered() { PENDING_MESSAGE_BYTES + KEY_LOCK_BYTES } else { PENDING_MESSAGE_BYTES }
     }
 
     /// Begins to serve a partition, whose log agrees with the state only before `agreed_end`.
@@ -136,25 +214,37 @@ impl Dispatcher {
             unsaved_count: 0,
             saved_write: 0,
             trouble: None,
+            saves_tickets: state.pages.iter().flat_map(|page| &page.pending).any(|pending| pending.serial != 0),
+            page_read: None,
+            order: None,
         };
         self.partitions.insert(stream_partition, partition);
         if state != stored {
             self.schedule_save(stream_partition);
         }
 
-        for mut pending in state.pages.into_iter().flat_map(|page| page.pending) {
-            if let Phase::Waiting { due, delay } = &mut pending.phase {
-                // The former leader's clock may have been ahead. No message waits for more than its whole delay.
-                *due = self.now.saturating_add(*delay).min(*due);
+        for Page { number, pending, deferred } in state.pages {
+            self.deferred.load(PageId { stream_partition, number }, deferred);
+            for mut pending in pending {
+                match &mut pending.phase {
+                    // The former leader's clock may have been ahead. No message waits for more than its whole delay.
+                    Phase::Waiting { due, delay } => *due = self.now.saturating_add(*delay).min(*due),
+                    Phase::InFlight { until, .. } => pending.phase = self.inherited_lock(*until),
+                    Phase::Available | Phase::DeadLettering { .. } => {}
+                }
+                self.pending.put(stream_partition, pending);
             }
-            self.pending.put(stream_partition, pending);
         }
+        self.reset_order(stream_partition);
     }
 
-    /// Forgets a partition. Its tickets expire, and its changes that are not committed are in doubt.
+    /// Forgets a partition. Its changes that are not committed are in doubt.
     pub fn unload(&mut self, stream_partition: StreamPartition) {
+        self.remove_deferred(stream_partition, &ALL_OFFSETS);
         if self.partitions.remove(&stream_partition).is_some() {
-            self.pending.cut(stream_partition, &(Offset::ZERO..Offset::MAX), |_| true);
+            self.pending.cut(stream_partition, &ALL_OFFSETS, |_| true);
+            self.reading_keys.remove(&stream_partition);
+            self.forget_settled_failures();
             self.with_backlog.remove(&stream_partition);
             self.postponed.remove(&stream_partition);
             self.writes.forget(stream_partition);
@@ -173,7 +263,12 @@ impl Dispatcher {
         self.update_backlog(stream_partition);
     }
 
-    /// Ends the locks and the delays that are due. Call it before each request.
+    /// Tells the time of the wall clock, by which delayed messages are due. Call it before each request.
+    pub fn set_wall_time(&mut self, now: Millis) {
+        self.deferred.set_time(now);
+    }
+
+    /// Ends the locks and the retry delays that are due. Call it before each request.
     pub fn advance_time(&mut self, now: Millis) {
         self.now = self.now.max(now);
         self.postponed.retain(|_, until| *until > now);
@@ -181,6 +276,9 @@ impl Dispatcher {
             self.pending.first_timer().filter(|(due, _)| *due <= self.now)
         {
             match self.pending.take(key) {
+                Some(pending) if pending.holder() == Some(ABSENT_WORKER) => {
+                    self.end_inherited_lock(stream_partition, pending);
+                }
                 Some(pending @ PendingRange { phase: Phase::InFlight { .. }, .. }) => {
                     self.fail_unanswered(
                         stream_partition,
@@ -196,9 +294,11 @@ impl Dispatcher {
         }
     }
 
-    /// The earliest time at which [`Self::advance_time`] has something to do.
+    /// The earliest time at which a lock, a delay or a pause ends.
     pub fn deadline(&self) -> Option<Millis> {
-        self.pending.first_timer().map(|(due, _)| due).into_iter().chain(self.postponed.values().copied()).min()
+        let pending = self.pending.first_timer().map(|(due, _)| due);
+        let delayed = self.deferred.time_to_next().map(|wait| self.now.saturating_add(wait));
+        pending.into_iter().chain(delayed).chain(self.postponed.values().copied()).min()
     }
 
     /// Whether nothing is lost or delayed if it is dropped.

@@ -3,11 +3,14 @@
 //! ```text
 //! id     queue  generation  stream  partition
 //! head   id  leader epoch  term  write  confirmed  next offset  its epoch  8 totals
-//! page   number  range ...
-//! range  start in the page  count  attempts  unanswered attempts  first delivered at  phase
-//! phase  0 (available)  |  1 (waiting)  due  delay  |  2 (dead-lettering)  reason  at  error
+//! page   number  range ...  [1024 (delayed)  earliest due  latest due  set]  [1025 (blocked)  set]
+//! range  start in the page  count  attempts  suspicion  first delivered at  [3 (ticket)  serial]  phase
+//! phase  0 (available)  |  1 (waiting)  due  delay  |  2 (dead-lettering)  reason  at  error  |  4 (in flight)  until
+//! set    number of runs  (start in the page  count) ...  |  0  16 words of 64 bits, the lowest offset in bit 0
 //! text   length  UTF-8
 //! ```
+//!
+//! The parts in square brackets and phase 4 need feature level 17.
 //!
 //! Times are milliseconds since 1970. All tags are persisted, never reuse one. `store/record` has the records.
 
@@ -17,11 +20,24 @@ use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 use thiserror::Error;
 
-use crate::state::{FinalFailure, Head, Page, PendingRange, Phase, Reason, StateId, StreamPartition, Totals};
+use crate::deferred::DeferredPage;
+use crate::offset_set::OffsetSet;
+use crate::state::{
+    ABSENT_WORKER, FinalFailure, Head, PAGE_OFFSETS, Page, PendingRange, Phase, Reason, StateId, StreamPartition,
+    Suspicion, Totals, push_offset,
+};
 
 const AVAILABLE: u64 = 0;
 const WAITING: u64 = 1;
 const DEAD_LETTERING: u64 = 2;
+const TICKET: u64 = 3;
+const IN_FLIGHT: u64 = 4;
+
+/// These stand where the start of a range would, and lie beyond the page.
+const DELAYED: u64 = PAGE_OFFSETS;
+const BLOCKED: u64 = PAGE_OFFSETS + 1;
+/// A set with more runs is shorter as words.
+const RUNS_MAX: u32 = 48;
 
 /// The bytes are not what this version writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -145,30 +161,39 @@ impl Page {
         let first = Self::span(self.number).start;
         put(&mut bytes, [self.number]);
         for pending in &self.pending {
-            // A message in flight is stored as it was before this delivery. So a change of leader uses up no attempt.
-            let tries = match pending.phase {
-                Phase::InFlight { .. } => pending.tries.saturating_sub(1),
-                _ => pending.tries,
-            };
             let start = pending.offsets.start.since(first);
             put(
                 &mut bytes,
                 [
                     start,
                     pending.count(),
-                    tries.into(),
-                    pending.unanswered_tries.into(),
+                    pending.tries.into(),
+                    pending.suspicion as u64,
                     time(pending.first_delivered_at),
                 ],
             );
+            if pending.serial != 0 {
+                put(&mut bytes, [TICKET, pending.serial]);
+            }
             match &pending.phase {
-                Phase::Available | Phase::InFlight { .. } => put(&mut bytes, [AVAILABLE]),
+                Phase::Available => put(&mut bytes, [AVAILABLE]),
+                Phase::InFlight { until, .. } => put(&mut bytes, [IN_FLIGHT, time(*until)]),
                 Phase::Waiting { due, delay } => put(&mut bytes, [WAITING, time(*due), time(*delay)]),
                 Phase::DeadLettering { final_failure, .. } => {
                     put(&mut bytes, [DEAD_LETTERING, final_failure.reason as u64, time(final_failure.at)]);
                     put_text(&mut bytes, &final_failure.error);
                 }
             }
+        }
+
+        let DeferredPage { delayed, earliest_due, latest_due, blocked } = &self.deferred;
+        if !delayed.is_empty() {
+            put(&mut bytes, [DELAYED, time(*earliest_due), time(*latest_due)]);
+            put_set(&mut bytes, delayed);
+        }
+        if !blocked.is_empty() {
+            put(&mut bytes, [BLOCKED]);
+            put_set(&mut bytes, blocked);
         }
         bytes
     }
@@ -179,34 +204,96 @@ impl Page {
     /// See [`Malformed`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader(bytes);
-        let mut page = Self { number: reader.number("page")?, pending: Vec::new() };
-        let span = Self::span(page.number);
+        let mut page = Self::empty(reader.number("page")?);
         while !reader.0.is_empty() {
-            let start = span.start.plus(reader.number("start")?);
-            let offsets = start..start.plus(reader.number("count")?);
-            let follows = page.pending.last().is_none_or(|before| before.offsets.end <= start);
-            if !follows || offsets.is_empty() || offsets.end > span.end {
-                return Err(Malformed { field: "range" });
+            match reader.number("start")? {
+                DELAYED => {
+                    page.deferred.earliest_due = reader.number("earliest due")?;
+                    page.deferred.latest_due = reader.number("latest due")?;
+                    page.deferred.delayed = read_set(&mut reader)?;
+                }
+                BLOCKED => page.deferred.blocked = read_set(&mut reader)?,
+                start => page.read_range(&mut reader, start)?,
             }
-            let tries = reader.number("tries")?;
-            let unanswered_tries = reader.number("unanswered attempts")?;
-            let first_delivered_at = reader.number("first delivered at")?;
-            page.pending.push(PendingRange {
-                offsets,
-                tries,
-                unanswered_tries,
-                first_delivered_at,
-                serial: 0,
-                phase: read_phase(&mut reader)?,
-            });
+        }
+        if page.has_deferred() && page.lists_a_message_twice() {
+            return Err(Malformed { field: "set" });
         }
         Ok(page)
     }
+
+    fn lists_a_message_twice(&self) -> bool {
+        let DeferredPage { delayed, blocked, .. } = &self.deferred;
+        delayed.words.iter().zip(blocked.words).any(|(delayed, blocked)| delayed & blocked != 0)
+            || self.offsets().any(|offset| delayed.contains(offset) || blocked.contains(offset))
+    }
+
+    fn read_range(&mut self, reader: &mut Reader<'_>, start: u64) -> Result<(), Malformed> {
+        let span = Self::span(self.number);
+        let start = span.start.plus(start);
+        let offsets = start..start.plus(reader.number("count")?);
+        let follows = self.pending.last().is_none_or(|before| before.offsets.end <= start);
+        if !follows || offsets.is_empty() || offsets.end > span.end {
+            return Err(Malformed { field: "range" });
+        }
+
+        let tries = reader.number("tries")?;
+        // Earlier releases have counted the attempts without an answer here, and suspected a message from 2 on.
+        let suspicion = match reader.number::<u8>("suspicion")? {
+            0 => Suspicion::None,
+            1 => Suspicion::Noticed,
+            2 => Suspicion::Suspect,
+            _ => Suspicion::Isolated,
+        };
+        let first_delivered_at = reader.number("first delivered at")?;
+        let mut tag = reader.number("phase")?;
+        let mut serial = 0;
+        if tag == TICKET {
+            serial = reader.number("serial")?;
+            tag = reader.number("phase")?;
+        }
+        let phase = read_phase(reader, tag)?;
+        self.pending.push(PendingRange { offsets, tries, suspicion, first_delivered_at, serial, phase });
+        Ok(())
+    }
 }
 
-fn read_phase(reader: &mut Reader<'_>) -> Result<Phase, Malformed> {
-    Ok(match reader.number("phase")? {
+fn put_set(bytes: &mut Vec<u8>, set: &OffsetSet) {
+    // A run that spans several words counts for each, which is exact enough here.
+    let run_count: u32 = set.words.iter().map(|word| (word & !(word << 1)).count_ones()).sum();
+    if run_count > RUNS_MAX {
+        put(bytes, [0]);
+        return put(bytes, set.words);
+    }
+    let mut runs = Vec::new();
+    set.offsets(0).for_each(|offset| push_offset(&mut runs, offset));
+    put(bytes, [runs.len() as u64]);
+    put(bytes, runs.iter().flat_map(|run| [run.start.get(), run.end.since(run.start)]));
+}
+
+fn read_set(reader: &mut Reader<'_>) -> Result<OffsetSet, Malformed> {
+    let mut set = OffsetSet::default();
+    let run_count: u8 = reader.number("runs")?;
+    if run_count == 0 {
+        for word in &mut set.words {
+            *word = reader.number("word")?;
+        }
+    }
+    for _ in 0..run_count {
+        let start: u64 = reader.number("start")?;
+        let end = start.saturating_add(reader.number("count")?);
+        if end > PAGE_OFFSETS {
+            return Err(Malformed { field: "run" });
+        }
+        (start..end).for_each(|position| set.insert(Offset::new(position)));
+    }
+    if set.is_empty() { Err(Malformed { field: "set" }) } else { Ok(set) }
+}
+
+fn read_phase(reader: &mut Reader<'_>, tag: u64) -> Result<Phase, Malformed> {
+    Ok(match tag {
         AVAILABLE => Phase::Available,
+        IN_FLIGHT => Phase::InFlight { worker: ABSENT_WORKER, until: reader.number("until")? },
         WAITING => Phase::Waiting { due: reader.number("due")?, delay: reader.number("delay")? },
         DEAD_LETTERING => {
             let reason = *Reason::ALL.get(reader.number::<usize>("reason")?).ok_or(Malformed { field: "reason" })?;

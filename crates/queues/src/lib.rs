@@ -13,10 +13,11 @@
 //! | [`Ticket`] | Names one delivery. A verdict counts only with the ticket of the newest delivery. |
 //! | `serial` | The number of a delivery, in its ticket. 0 means that no ticket counts. |
 //! | lock | The time for which a delivered message belongs to its worker. |
-//! | backlog | The messages from [`Head::next_offset`] on. They were never delivered. |
-//! | pending | Before the backlog, and not done yet. Only these messages are listed, so an unlisted one is done. |
-//! | [`Page`] | The pending messages among [`PAGE_OFFSETS`] offsets in a row. Only changed pages are saved. |
-//! | suspect | A message whose workers keep falling silent. It may crash them, so it is delivered alone. |
+//! | backlog | The messages from [`Head::next_offset`] on. The queue has not reached them. |
+//! | pending | Delivered or about to be, and not done yet. |
+//! | deferred | Passed without a delivery: *delayed* until its time, or *blocked* by an earlier message of its key. |
+//! | [`Page`] | The pending and deferred messages among [`PAGE_OFFSETS`] offsets in a row. An unlisted one is done. |
+//! | suspect | A message that may have made others fail. It is delivered apart from them: see `dispatcher/failing`. |
 //! | leader | The server that leads the partition of a message. It runs the [`Dispatcher`]. |
 //! | store | The [`Store`] that has the queue's [`State`] for each partition. It may be on another server. |
 //! | `generation` | The metadata index at which a stream joined the queue. If it joins again, it gets a new state. |
@@ -35,8 +36,9 @@
 //!           delay        retry, the lock expires, or the worker disconnects
 //! ```
 //!
-//! All states between backlog and done are pending. A release or a change of leader makes a message in flight available
-//! at once, and that attempt does not count. A queue without a dead letter stream drops a message that fails for good.
+//! All states between backlog and done are pending. A release or a crash of the leader makes a message in flight
+//! available at once, and that attempt does not count. A queue without a dead letter stream drops a message that fails
+//! for good. A deferred message leaves the backlog, and becomes available when it is due and its key is free.
 //!
 //! # The way of one message
 //!
@@ -59,7 +61,8 @@
 //! # Crashes and changes of leader
 //!
 //! The next leader goes on from the saved state. Its load makes the store refuse all further writes of the former
-//! leader, which can therefore confirm no more acks and begin no more dead letters.
+//! leader, which can therefore confirm no more acks and begin no more dead letters. Before a planned change, the former
+//! leader also saves tickets and locks, so that running jobs go on: see [`Dispatcher::hand_over`].
 //!
 //! | the former leader stopped | the next leader |
 //! |---|---|
@@ -84,10 +87,15 @@
 
 mod calls;
 mod copies;
+mod deferred;
 mod dispatcher;
 mod encoding;
 mod error;
+mod key_locks;
+mod log_slice;
+mod offset_set;
 mod pending_ranges;
+mod progress;
 mod read_buffer;
 mod replays;
 mod report;
@@ -102,14 +110,16 @@ pub use calls::{
 pub use copies::{DeadLetter, Origin, RetryHeaders, copy_for_replay};
 pub use dispatcher::{
     AppliedSettlement, Assignment, DeadLetterRange, DeadLetterResult, DeliveredOffsets, Dispatcher, LeaveReason,
-    NotHeld, Offer, Receipt, Suspects, WorkerId, WriteOutcome, retry_delay,
+    NotHeld, Offer, OfferKind, Receipt, StateFormat, WorkerId, WorkerKind, WriteOutcome, retry_delay,
 };
 pub use encoding::Malformed;
 pub use error::QueueError;
 pub use liftbridge_coordinator::Millis;
-pub use read_buffer::{BatchSlice, ReadBuffer, TakeLimits};
+pub use log_slice::{Detail, LogSlice};
+pub use progress::Progress;
+pub use read_buffer::{ReadBuffer, TakeLimits};
 pub use replays::ReplayState;
 pub use report::{Report, failed_stream, retry_stream};
-pub use state::{FinalFailure, Head, PAGE_OFFSETS, Page, Progress, Reason, State, StateId, StreamPartition, Totals};
+pub use state::{FinalFailure, Head, PAGE_OFFSETS, Page, Reason, State, StateId, StreamPartition, Totals};
 pub use store::{IfMissing, MEMORY, Store, store_partition_of};
 pub use ticket::{ERROR_BYTES_MAX, SETTLED_OFFSETS_MAX, Settlement, Ticket, Verdict};

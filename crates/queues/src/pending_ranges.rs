@@ -7,17 +7,47 @@ use std::ops::Range;
 use liftbridge_coordinator::Millis;
 use liftbridge_types::Offset;
 
-use crate::state::{PendingRange, Phase, StreamPartition};
+use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition, Suspicion};
 
 /// Names a range by its partition and its end. So the first range after an offset is the one that has it.
 pub(crate) type Key = (StreamPartition, Offset);
 
-/// The two kinds of available ranges.
+/// Ranges of different kinds are not delivered together. See [`Suspicion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RangeKind {
     Ordinary,
-    /// See [`PendingRange::is_suspect`].
     Suspect,
+    Isolated,
+}
+
+impl RangeKind {
+    pub(crate) fn of(pending: &PendingRange) -> Self {
+        match pending.suspicion {
+            Suspicion::None | Suspicion::Noticed => Self::Ordinary,
+            Suspicion::Suspect => Self::Suspect,
+            Suspicion::Isolated => Self::Isolated,
+        }
+    }
+}
+
+/// How many messages of each kind a worker holds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HeldCounts([u64; 3]);
+
+impl HeldCounts {
+    pub(crate) fn of(self, kind: RangeKind) -> u64 {
+        self.0[kind as usize]
+    }
+
+    pub(crate) fn total(self) -> u64 {
+        self.0.iter().sum()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    keys: BTreeSet<Key>,
+    counts: HeldCounts,
 }
 
 /// The ranges of a partition never overlap.
@@ -26,12 +56,10 @@ pub(crate) struct PendingRanges {
     ranges: BTreeMap<Key, PendingRange>,
     /// The ends of locks and of delays.
     timers: BTreeSet<(Millis, Key)>,
-    /// The available ranges that are no suspects.
-    available: BTreeSet<Key>,
-    /// The available ranges that are.
-    suspects: BTreeSet<Key>,
+    /// The available ranges of each kind.
+    available: [BTreeSet<Key>; 3],
     /// The ranges that each worker holds.
-    in_flight: BTreeMap<u64, BTreeSet<Key>>,
+    in_flight: BTreeMap<u64, Held>,
     dead_lettering: BTreeSet<Key>,
     counts: BTreeMap<StreamPartition, u64>,
     count: u64,
@@ -44,15 +72,14 @@ impl PendingRanges {
     pub(crate) fn put(&mut self, stream_partition: StreamPartition, pending: PendingRange) {
         let key = (stream_partition, pending.offsets.end);
         match &pending.phase {
-            Phase::Available if pending.is_suspect() => {
-                self.suspects.insert(key);
-            }
             Phase::Available => {
-                self.available.insert(key);
+                self.available[RangeKind::of(&pending) as usize].insert(key);
             }
             Phase::InFlight { worker, until } => {
                 self.timers.insert((*until, key));
-                self.in_flight.entry(*worker).or_default().insert(key);
+                let held = self.in_flight.entry(*worker).or_default();
+                held.keys.insert(key);
+                held.counts.0[RangeKind::of(&pending) as usize] += pending.count();
             }
             Phase::Waiting { due, .. } => {
                 self.timers.insert((*due, key));
@@ -71,15 +98,14 @@ impl PendingRanges {
         let pending = self.ranges.remove(&key)?;
         match &pending.phase {
             Phase::Available => {
-                if !self.suspects.remove(&key) {
-                    self.available.remove(&key);
-                }
+                self.available[RangeKind::of(&pending) as usize].remove(&key);
             }
             Phase::InFlight { worker, until } => {
                 self.timers.remove(&(*until, key));
                 if let Some(held) = self.in_flight.get_mut(worker) {
-                    held.remove(&key);
-                    if held.is_empty() {
+                    held.keys.remove(&key);
+                    held.counts.0[RangeKind::of(&pending) as usize] -= pending.count();
+                    if held.keys.is_empty() {
                         self.in_flight.remove(worker);
                     }
                 }
@@ -110,20 +136,33 @@ impl PendingRanges {
         offsets: &Range<Offset>,
         is_wanted: impl Fn(&PendingRange) -> bool,
     ) -> Vec<PendingRange> {
-        let ends = Vec::from_iter(
-            self.overlapping(stream_partition, offsets).filter(|it| is_wanted(it)).map(|it| it.offsets.end),
-        );
-        let mut cut = Vec::with_capacity(ends.len());
-        for end in ends {
-            let Some(pending) = self.take((stream_partition, end)) else { continue };
-            for rest in [Offset::ZERO..offsets.start, offsets.end..Offset::MAX] {
-                if let Some(rest) = pending.within(&rest) {
-                    self.put(stream_partition, rest);
-                }
-            }
-            cut.extend(pending.within(offsets));
+        let mut cut = Vec::new();
+        let mut rest = offsets.clone();
+        while let Some(pending) = self.cut_first(stream_partition, &rest, &is_wanted) {
+            rest.start = pending.offsets.end;
+            cut.push(pending);
         }
         cut
+    }
+
+    /// The same for only the first such range.
+    pub(crate) fn cut_first(
+        &mut self,
+        stream_partition: StreamPartition,
+        offsets: &Range<Offset>,
+        is_wanted: impl Fn(&PendingRange) -> bool,
+    ) -> Option<PendingRange> {
+        if offsets.is_empty() {
+            return None;
+        }
+        let end = self.overlapping(stream_partition, offsets).find(|pending| is_wanted(pending))?.offsets.end;
+        let pending = self.take((stream_partition, end))?;
+        for rest in [Offset::ZERO..offsets.start, offsets.end..Offset::MAX] {
+            if let Some(rest) = pending.within(&rest) {
+                self.put(stream_partition, rest);
+            }
+        }
+        pending.within(offsets)
     }
 
     /// The ranges that have any of these offsets, ascending.
@@ -141,32 +180,39 @@ impl PendingRanges {
 
     /// All ranges of a partition, ascending.
     pub(crate) fn of(&self, stream_partition: StreamPartition) -> impl Iterator<Item = &PendingRange> {
-        self.overlapping(stream_partition, &(Offset::ZERO..Offset::MAX))
+        self.overlapping(stream_partition, &ALL_OFFSETS)
     }
 
-    /// The first available range in a wanted partition, among the suspects or among the others.
+    /// The first available range of a kind in a wanted partition. The partitions behind `after` come first.
     pub(crate) fn first_available(
         &self,
         kind: RangeKind,
+        after: Option<StreamPartition>,
         is_wanted: impl Fn(StreamPartition) -> bool,
     ) -> Option<(StreamPartition, &PendingRange)> {
-        let keys = match kind {
-            RangeKind::Ordinary => &self.available,
-            RangeKind::Suspect => &self.suspects,
-        };
-        let next_partition =
-            |(stream_partition, _): &&Key| keys.range((Excluded((*stream_partition, Offset::MAX)), Unbounded)).next();
-        let key = std::iter::successors(keys.first(), next_partition)
+        let keys = &self.available[kind as usize];
+        let first_after = |stream_partition| keys.range((Excluded((stream_partition, Offset::MAX)), Unbounded)).next();
+        let from = |first| std::iter::successors(first, move |key: &&Key| first_after(key.0));
+        let key = from(after.and_then(first_after))
+            .chain(from(keys.first()))
             .find(|(stream_partition, _)| is_wanted(*stream_partition))?;
         Some((key.0, self.ranges.get(key)?))
     }
 
     pub(crate) fn has_available(&self) -> bool {
-        !self.available.is_empty() || !self.suspects.is_empty()
+        self.available.iter().any(|keys| !keys.is_empty())
+    }
+
+    pub(crate) fn available_range_count(&self, kind: RangeKind) -> u64 {
+        self.available[kind as usize].len() as u64
+    }
+
+    pub(crate) fn held_counts(&self, worker: u64) -> HeldCounts {
+        self.in_flight.get(&worker).map(|held| held.counts).unwrap_or_default()
     }
 
     pub(crate) fn held_by(&self, worker: u64) -> impl Iterator<Item = (Key, &PendingRange)> {
-        self.with_ranges(self.in_flight.get(&worker).into_iter().flatten())
+        self.with_ranges(self.in_flight.get(&worker).into_iter().flat_map(|held| &held.keys))
     }
 
     pub(crate) fn dead_lettering_after(&self, key: Option<Key>) -> impl Iterator<Item = (Key, &PendingRange)> {

@@ -2,12 +2,11 @@
 //! large batch is halved until its first part is small. Cutting each delivery from the whole would take quadratic time.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use liftbridge_commitlog::{Batch, BatchError, Record};
 use liftbridge_types::Offset;
 
-use crate::state::push_offset;
+use crate::log_slice::has_messages;
 
 /// A batch with no more records is not halved for the sake of their number.
 const SMALL_RECORDS_MAX: u64 = 64;
@@ -31,15 +30,6 @@ pub struct ReadBuffer {
     batches: VecDeque<Batch>,
 }
 
-/// A batch, and the offsets in it that have a message.
-#[derive(Debug)]
-pub struct BatchSlice {
-    /// The batch.
-    pub batch: Batch,
-    /// Ascending.
-    pub present: Vec<Range<Offset>>,
-}
-
 impl ReadBuffer {
     /// The batches of a read that began at `start`.
     pub fn new(start: Offset, batches: Vec<Batch>) -> Self {
@@ -56,7 +46,7 @@ impl ReadBuffer {
     ///
     /// # Errors
     /// When a record is malformed although the checksums match.
-    pub fn batch_slice(&mut self, offset: Offset, want: TakeLimits) -> Result<Option<BatchSlice>, BatchError> {
+    pub fn batch_slice(&mut self, offset: Offset, want: TakeLimits) -> Result<Option<Batch>, BatchError> {
         while let Some(batch) = self.batches.pop_front() {
             let start = batch.header().base_offset;
             let end = batch.header().end_offset();
@@ -75,7 +65,7 @@ impl ReadBuffer {
                 continue;
             }
             self.batches.push_front(batch.clone());
-            return Ok(Some(BatchSlice { present: present_in(&batch)?, batch }));
+            return Ok(Some(batch));
         }
         Ok(None)
     }
@@ -87,7 +77,7 @@ impl ReadBuffer {
     pub fn record(&mut self, offset: Offset) -> Result<Option<Record>, BatchError> {
         let batch_slice =
             self.batch_slice(offset, TakeLimits { count: 1, bytes: usize::MAX, takes_whole_batches: false })?;
-        let Some(BatchSlice { batch, .. }) = batch_slice.filter(|batch_slice| !batch_slice.present.is_empty()) else {
+        let Some(batch) = batch_slice.filter(has_messages) else {
             return Ok(None);
         };
         for record in batch.records() {
@@ -98,20 +88,4 @@ impl ReadBuffer {
         }
         Ok(None)
     }
-}
-
-fn present_in(batch: &Batch) -> Result<Vec<Range<Offset>>, BatchError> {
-    let span = batch.header().base_offset..batch.header().end_offset();
-    let mut present = Vec::new();
-    let count = u64::from(batch.header().record_count);
-    // The marker that ends a transaction has an offset, but is no message.
-    if batch.role().is_marker() || count == 0 {
-        return Ok(present);
-    }
-    if count == span.end.since(span.start) {
-        present.push(span);
-    } else {
-        batch.visit_keys(|offset, _| push_offset(&mut present, offset))?;
-    }
-    Ok(present)
 }

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::ticket::ERROR_BYTES_MAX;
+use crate::ticket::shortened;
 
 /// The stream to which the subscribers of a queue publish their reports.
 pub fn failed_stream(queue: &str) -> String {
@@ -38,13 +38,10 @@ impl Report {
     /// What is wrong with it, for its dead letter.
     pub fn parse(value: &[u8]) -> Result<Self, String> {
         let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
-        let malformed = |error| format!("a report is JSON with `stream`, `partition` and `offset`: {error}");
-        let cut = |mut text: String| {
-            text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-            text
-        };
-        let report: Self = serde_json::from_slice(value).map_err(malformed).map_err(cut)?;
-        Ok(Self { error: cut(report.error), ..report })
+        let malformed =
+            |error| shortened(&format!("a report is JSON with `stream`, `partition` and `offset`: {error}"));
+        let report: Self = serde_json::from_slice(value).map_err(malformed)?;
+        Ok(Self { error: shortened(&report.error), ..report })
     }
 }
 

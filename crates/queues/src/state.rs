@@ -1,5 +1,5 @@
-//! What a queue has done in one partition: how far it has delivered messages, and which of those are pending. All
-//! others before that offset are done.
+//! What a queue has done in one partition: how far it has delivered messages, and which of those are pending or
+//! deferred. All others before that offset are done.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,8 +7,16 @@ use std::sync::Arc;
 use liftbridge_coordinator::Millis;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId};
 
+use crate::deferred::DeferredPage;
+
 /// A page has the pending messages among this many offsets. Persisted, never change it.
 pub const PAGE_OFFSETS: u64 = 1024;
+
+/// All offsets of a partition.
+pub(crate) const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
+
+/// Holds the messages of a worker whose connection the server has ended, or which got them from an earlier leader.
+pub(crate) const ABSENT_WORKER: u64 = 0;
 
 /// A partition of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +57,7 @@ pub struct Head {
     /// The newest write that the leader knows to be committed. A store that has lost it refuses the later ones,
     /// because they lack its pages.
     pub confirmed: u64,
-    /// The first offset that was never delivered.
+    /// The first offset that the queue has not reached.
     pub next_offset: Offset,
     /// The leadership whose log had all offsets before `next_offset`. 0 = not known.
     pub next_offset_epoch: LeaderEpoch,
@@ -169,13 +177,24 @@ pub(crate) struct PendingRange {
     pub(crate) offsets: Range<Offset>,
     /// How often they were delivered.
     pub(crate) tries: u16,
-    /// How many attempts in a row have ended without an answer.
-    pub(crate) unanswered_tries: u8,
+    pub(crate) suspicion: Suspicion,
     /// When they were delivered first.
     pub(crate) first_delivered_at: Millis,
-    /// The number in the ticket that can settle them. 0 = none can. It is not stored.
+    /// The number in the ticket that can settle them. 0 = none can. It is stored only for a handover.
     pub(crate) serial: u64,
     pub(crate) phase: Phase,
+}
+
+/// How likely it is that a message makes others fail. `dispatcher/failing` has the rules. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Suspicion {
+    None = 0,
+    /// It has failed once in a way that may have been another message's fault. It is still delivered like any other.
+    Noticed = 1,
+    /// It is kept apart from other suspects.
+    Suspect = 2,
+    /// It is a suspect before its last attempt, and gets a worker to itself.
+    Isolated = 3,
 }
 
 /// The state of a pending message. The head of the crate has the transitions.
@@ -183,8 +202,8 @@ pub(crate) struct PendingRange {
 pub(crate) enum Phase {
     /// The next worker that asks can get it.
     Available,
-    /// It is locked for a worker. It is stored as `Available` and without this attempt, because a change of leader is
-    /// not the fault of the message.
+    /// It is locked for a worker. Except for a handover, it is stored as `Available` and without this attempt, because
+    /// a crash is not the fault of the message.
     InFlight { worker: u64, until: Millis },
     /// An attempt has failed, and the next one is `due` later. The delay bounds the wait at a leader whose clock is
     /// behind.
@@ -194,11 +213,15 @@ pub(crate) enum Phase {
 }
 
 impl PendingRange {
-    /// After so many unanswered attempts in a row, a message is suspected of crashing its workers.
-    pub(crate) const SUSPECT_UNANSWERED_TRIES: u8 = 2;
-
     pub(crate) fn available(offsets: Range<Offset>, now: Millis) -> Self {
-        Self { offsets, tries: 0, unanswered_tries: 0, first_delivered_at: now, serial: 0, phase: Phase::Available }
+        Self {
+            offsets,
+            tries: 0,
+            suspicion: Suspicion::None,
+            first_delivered_at: now,
+            serial: 0,
+            phase: Phase::Available,
+        }
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -206,12 +229,21 @@ impl PendingRange {
     }
 
     pub(crate) fn is_suspect(&self) -> bool {
-        self.unanswered_tries >= Self::SUSPECT_UNANSWERED_TRIES
+        self.suspicion >= Suspicion::Suspect
     }
 
-    /// Raises the count of unanswered attempts to the threshold, because the stored state has no flag for suspects.
-    pub(crate) fn mark_suspect(&mut self) {
-        self.unanswered_tries = self.unanswered_tries.max(Self::SUSPECT_UNANSWERED_TRIES);
+    /// The worker for which it is locked.
+    pub(crate) fn holder(&self) -> Option<u64> {
+        if let Phase::InFlight { worker, .. } = self.phase { Some(worker) } else { None }
+    }
+
+    /// Ends its ticket. An attempt that is in flight is taken back.
+    pub(crate) fn release_lock(&mut self) {
+        self.serial = 0;
+        if self.holder().is_some() {
+            self.tries = self.tries.saturating_sub(1);
+            self.phase = Phase::Available;
+        }
     }
 
     /// Those of its messages that are among `offsets`.
@@ -221,22 +253,38 @@ impl PendingRange {
     }
 }
 
-/// The pending messages among [`PAGE_OFFSETS`] offsets. A write has only the pages that have changed. No message moves
-/// to another page, so each page can be stored alone.
+/// The pending and deferred messages among [`PAGE_OFFSETS`] offsets. A write has only the pages that have changed. No
+/// message moves to another page, so each page can be stored alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     /// Its first offset, divided by [`PAGE_OFFSETS`].
     pub number: u64,
-    /// Ascending. Without any, the page is deleted.
+    /// Ascending.
     pub(crate) pending: Vec<PendingRange>,
+    pub(crate) deferred: DeferredPage,
 }
 
 impl Page {
+    pub(crate) fn empty(number: u64) -> Self {
+        Self { number, pending: Vec::new(), deferred: DeferredPage::default() }
+    }
+
+    /// Whether all its messages are done. Such a page is deleted.
+    pub fn is_empty(&self) -> bool {
+        self.pending.is_empty() && !self.has_deferred()
+    }
+
+    /// Whether it has delayed or blocked messages, which need feature level 17.
+    pub fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
     /// A page in which these ascending offsets are pending, without attempts.
     pub fn with_pending(number: u64, offsets: impl IntoIterator<Item = Offset>) -> Self {
         let mut ranges = Vec::new();
         offsets.into_iter().for_each(|offset| push_offset(&mut ranges, offset));
-        Self { number, pending: ranges.into_iter().map(|offsets| PendingRange::available(offsets, 0)).collect() }
+        let pending = ranges.into_iter().map(|offsets| PendingRange::available(offsets, 0)).collect();
+        Self { pending, ..Self::empty(number) }
     }
 
     /// The number of the page that has this offset.
@@ -274,65 +322,32 @@ pub struct State {
 }
 
 impl State {
+    /// Drops tickets and locks, for a copy of the state that their workers do not know.
+    pub fn release_locks(&mut self) {
+        self.pages.iter_mut().flat_map(|page| &mut page.pending).for_each(PendingRange::release_lock);
+    }
+
+    /// Gives the messages that wait for their dead letters their last attempt again. A copy of the state in another
+    /// cluster would otherwise publish those letters a second time.
+    pub fn cancel_dead_lettering(&mut self) {
+        for pending in self.pages.iter_mut().flat_map(|page| &mut page.pending) {
+            if matches!(pending.phase, Phase::DeadLettering { .. }) {
+                pending.tries = pending.tries.saturating_sub(1);
+                pending.phase = Phase::Available;
+            }
+        }
+    }
+
     /// Forgets the offsets from `end` on, because the log no longer has those messages.
     pub fn cut_at(&mut self, end: Offset) {
         self.head.next_offset = self.head.next_offset.min(end);
         for page in &mut self.pages {
+            page.deferred.remove(page.number, &(self.head.next_offset..Offset::MAX));
             page.pending = page
                 .pending
                 .iter()
                 .filter_map(|pending| pending.within(&(Offset::ZERO..self.head.next_offset)))
                 .collect();
         }
-    }
-}
-
-/// A state as operators see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// Its head.
-    pub head: Head,
-    /// The first offset that is not done.
-    pub oldest: Offset,
-    /// The messages that workers hold.
-    pub in_flight: u64,
-    /// The messages that wait for their delay, or for a worker.
-    pub waiting: u64,
-    /// The messages that wait for their copy.
-    pub dead_lettering: u64,
-    /// Since when a message is pending: the earliest such time.
-    pub pending_since: Option<Millis>,
-    /// Why messages are not delivered or not copied.
-    pub trouble: Option<String>,
-}
-
-impl Progress {
-    /// That of a state without pending messages.
-    pub fn of(head: Head) -> Self {
-        Self {
-            head,
-            oldest: head.next_offset,
-            in_flight: 0,
-            waiting: 0,
-            dead_lettering: 0,
-            pending_since: None,
-            trouble: None,
-        }
-    }
-
-    /// The messages that were delivered and are not done.
-    pub fn pending_count(&self) -> u64 {
-        self.in_flight + self.waiting + self.dead_lettering
-    }
-
-    pub(crate) fn add(&mut self, pending: &PendingRange) {
-        match pending.phase {
-            Phase::InFlight { .. } => self.in_flight += pending.count(),
-            Phase::Available | Phase::Waiting { .. } => self.waiting += pending.count(),
-            Phase::DeadLettering { .. } => self.dead_lettering += pending.count(),
-        }
-        self.oldest = self.oldest.min(pending.offsets.start);
-        self.pending_since =
-            Some(self.pending_since.map_or(pending.first_delivered_at, |since| since.min(pending.first_delivered_at)));
     }
 }

@@ -16,7 +16,8 @@ use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, SharedTable, Ta
 use liftbridge_types::internal_streams::QUEUES;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
-use crate::state::{Head, Page, Phase, Progress, State, StateId, StreamPartition};
+use crate::progress::Progress;
+use crate::state::{Head, Page, Phase, State, StateId, StreamPartition};
 use record::{Entry, Slot, StoredHead};
 
 /// All states of a server: those that it keeps in `__queues`, and those of the partitions that it leads.
@@ -64,6 +65,8 @@ pub struct Store {
     states: BTreeMap<StateId, StoredState>,
     slots: Slots,
     holdings: Holdings,
+    /// The memory of the pages of each queue that has any.
+    page_bytes: BTreeMap<u64, u64>,
     effects: Effects<()>,
 }
 
@@ -243,13 +246,20 @@ impl Store {
     }
 
     /// The progress of each state of a queue.
-    pub fn progress(&self, queue: u64) -> Vec<Progress> {
+    pub fn progress(&self, queue: u64, now: Millis) -> Vec<Progress> {
         let stream_partition = StreamPartition { stream: StreamId::new(0), partition: PartitionId::default() };
         let later = self.states.range(StateId { queue, generation: StateId::REPLAYS + 1, stream_partition }..);
         let progress = |(_, state): (_, &StoredState)| {
             let mut progress = Progress::of(state.head);
-            for pending in state.pages().flat_map(|page| page.pending) {
-                progress.add(&pending);
+            for page in state.pages() {
+                for mut pending in page.pending {
+                    // No leader ends a saved lock before a worker comes.
+                    if matches!(pending.phase, Phase::InFlight { until, .. } if until < now) {
+                        pending.release_lock();
+                    }
+                    progress.add(&pending);
+                }
+                progress.add_deferred(page.number, &page.deferred, now);
             }
             progress
         };
@@ -272,7 +282,7 @@ impl Store {
     /// Deletes a state whose queue or stream is gone.
     pub fn remove(&mut self, id: StateId) {
         for number in Vec::from_iter(self.states.get(&id).iter().flat_map(|state| state.pages.keys().copied())) {
-            self.set_page(id, &Page { number, pending: Vec::new() }, PageSource::Change);
+            self.set_page(id, &Page::empty(number), PageSource::Change);
         }
         let Some(StoredState { slot, owner, .. }) = self.states.remove(&id) else { return };
         self.holdings.remove(owner.as_ref(), STATE_BYTES);
@@ -285,20 +295,30 @@ impl Store {
         &self.holdings
     }
 
+    /// The memory of the pages of one queue.
+    pub fn page_bytes_of(&self, queue: u64) -> u64 {
+        self.page_bytes.get(&queue).copied().unwrap_or(0)
+    }
+
     fn add(&mut self, slot: Slot, head: Head, owner: Option<Owner>) {
         self.holdings.add(owner.as_ref(), STATE_BYTES);
         self.states.insert(head.id, StoredState { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
     }
 
-    /// Replaces a page. One without pending messages is deleted.
+    /// Replaces a page. An empty one is deleted.
     fn set_page(&mut self, id: StateId, page: &Page, source: PageSource) {
         let Some(state) = self.states.get_mut(&id) else { return };
         let before = state.pages.remove(&page.number);
+        let queue_bytes = self.page_bytes.entry(id.queue).or_default();
         if let Some(before) = &before {
             state.digest = state.digest.wrapping_sub(crc32fast::hash(&before.bytes));
             self.holdings.remove(state.owner.as_ref(), PAGE_BYTES + before.bytes.len() as u64);
+            *queue_bytes -= PAGE_BYTES + before.bytes.len() as u64;
         }
-        if page.pending.is_empty() {
+        if page.is_empty() {
+            if *queue_bytes == 0 {
+                self.page_bytes.remove(&id.queue);
+            }
             if let Some(before) = before {
                 self.slots.free.insert(before.slot);
                 self.effects.records.push(record::of_free(before.slot));
@@ -314,6 +334,7 @@ impl Store {
         let bytes = page.encode().into_boxed_slice();
         state.digest = state.digest.wrapping_add(crc32fast::hash(&bytes));
         self.holdings.add(state.owner.as_ref(), PAGE_BYTES + bytes.len() as u64);
+        *queue_bytes += PAGE_BYTES + bytes.len() as u64;
         if source == PageSource::Change && before.is_none_or(|before| before.bytes != bytes) {
             self.effects.records.push(record::of_page(slot, id, &bytes));
         }

@@ -84,7 +84,7 @@ impl Verdict {
     /// # Errors
     /// When the name is unknown, or the delay is too long.
     pub fn named(name: &str, error: &str, delay: Option<Duration>) -> Result<Self, QueueError> {
-        let error = error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
+        let error = shortened(error);
         let invalid = |text: &str| Err(QueueError::Invalid(text.to_owned()));
         match name {
             "retry" if delay > Some(QueueSettings::DELAY_MAX) => invalid("the delay of a retry is at most 7d"),
@@ -110,6 +110,17 @@ impl Verdict {
     }
 }
 
+/// Leaves out the middle of a long error. Java's traces begin with the cause, and Python's end with it.
+pub(crate) fn shortened(error: &str) -> String {
+    const GAP: &str = " [..] ";
+    if error.len() <= ERROR_BYTES_MAX {
+        return error.to_owned();
+    }
+    let start = &error[..error.floor_char_boundary(ERROR_BYTES_MAX / 2)];
+    let end_bytes = ERROR_BYTES_MAX - start.len() - GAP.len();
+    [start, GAP, &error[error.ceil_char_boundary(error.len() - end_bytes)..]].concat()
+}
+
 /// One verdict for neighbouring messages that were delivered together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settlement {
@@ -133,6 +144,12 @@ impl Settlement {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_error_keeps_its_start_and_its_end() {
+        let error = shortened(&format!("Traceback{}ValueError!", "é".repeat(999)));
+        assert!(error.starts_with("Traceback") && error.ends_with("ValueError!") && error.len() <= ERROR_BYTES_MAX);
+    }
 
     #[test]
     fn a_ticket_is_read_back_from_its_text_and_other_texts_are_named() {

@@ -174,8 +174,12 @@ impl Validator {
         }
         let Self { rule, last, is_cheap_only } = self;
         let framed = part.framed().ok_or_else(|| {
-            let flag = if rule.kind == PartKind::Key { "--schema-key-check" } else { "--schema-check" };
-            part.unnamed(rule.kind.name(), &format!(": use a serializer, or `{flag} plain`"))
+            let advice = if rule.kind == PartKind::Key {
+                ": use a serializer, or `--schema-key-check plain`"
+            } else {
+                ": use a serializer, `publish --encode`, or `--schema-check plain`"
+            };
+            part.unnamed(rule.kind.name(), advice)
         })?;
 
         let known = last.take().filter(|last| last.name.as_ref() == Some(&framed.name));

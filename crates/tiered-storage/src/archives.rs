@@ -136,6 +136,18 @@ impl Archives {
         if unanswered.count == 0 { Duration::ZERO } else { unanswered.since.elapsed() }
     }
 
+    /// Reads the first byte at `place` from the store itself, to learn whether it answers.
+    ///
+    /// # Errors
+    /// When it does not. A lost object is no error.
+    pub async fn check_store(&self, place: Place) -> Result<(), ArchiveError> {
+        let range = Place { length: 1, ..place }.range();
+        match self.folder(place.object.archive)?.get(&Folder::data_name(place.object), Some(range)).await {
+            Err(error) if !error.is_loss() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// The bytes at `place`. There are fewer if the object is too short.
     pub(crate) async fn download(&self, place: Place, turns: &Semaphore) -> Result<Bytes, ArchiveError> {
         let (folder, _under_way) = (self.folder(place.object.archive)?, UnderWay::begin(&self.0.unanswered));

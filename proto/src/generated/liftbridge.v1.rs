@@ -6545,11 +6545,24 @@ pub struct ReportedLag {
     /// The offsets behind the position that takeovers have skipped.
     #[prost(uint64, tag = "10")]
     pub skipped: u64,
+    /// The oldest message cannot be read now, so `behind_seconds` is only a lower bound.
+    #[prost(bool, tag = "11")]
+    pub is_age_unknown: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommittedRequest {
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<AskedPartition>,
+    /// Positions in these partitions, to learn the age of the messages that wait there. Earlier releases ignore them.
+    #[prost(message, repeated, tag = "2")]
+    pub positions: ::prost::alloc::vec::Vec<AskedPosition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskedPosition {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<AskedPartition>,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AskedPartition {
@@ -6563,6 +6576,33 @@ pub struct CommittedAnswer {
     /// Partitions that the server does not lead are left out.
     #[prost(message, repeated, tag = "1")]
     pub ranges: ::prost::alloc::vec::Vec<CommittedRange>,
+    /// Positions at the end of their partition are left out.
+    #[prost(message, repeated, tag = "2")]
+    pub oldest: ::prost::alloc::vec::Vec<OldestMessage>,
+}
+/// The first message at or after a position. With neither `times` nor `is_absent`, it is not known.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OldestMessage {
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<AskedPosition>,
+    #[prost(message, optional, tag = "2")]
+    pub times: ::core::option::Option<OldestMessageTimes>,
+    #[prost(bool, tag = "3")]
+    pub is_absent: bool,
+    /// Why it cannot be read now.
+    #[prost(string, optional, tag = "4")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Nanoseconds since the Unix epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OldestMessageTimes {
+    #[prost(int64, tag = "1")]
+    pub stored_at: i64,
+    #[prost(int64, tag = "2")]
+    pub due_at: i64,
+    /// The earliest due time of this message and all later ones. Absent if it is not known.
+    #[prost(int64, optional, tag = "3")]
+    pub earliest_due_at: ::core::option::Option<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommittedRange {
@@ -7900,12 +7940,17 @@ pub struct WorkRequest {
     /// Gets one delivery. Send the next ask only after that.
     #[prost(message, optional, tag = "3")]
     pub ask: ::core::option::Option<WorkAsk>,
-    /// If there are any, they get one answer. Answers come in the order of their requests.
+    /// If there are any, they get one answer. Answers come in the order of their requests. The server forwards those
+    /// for a partition that another server leads.
     #[prost(message, repeated, tag = "4")]
     pub outcomes: ::prost::alloc::vec::Vec<RangeOutcome>,
     /// Ends the call after the last answer, and releases the messages that the member still holds.
     #[prost(bool, tag = "5")]
     pub closes: bool,
+    /// Only in the first request: the worker promises that a RETRY is always about its own message, and never about a
+    /// whole batch. Then the server does not separate messages that are retried together.
+    #[prost(bool, tag = "6")]
+    pub has_independent_jobs: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WorkAsk {
@@ -7975,6 +8020,9 @@ pub struct WorkHandout {
     pub serial: u64,
     #[prost(uint32, tag = "6")]
     pub tries: u32,
+    /// The messages have failed together with others. Do not run them beside the suspects of another server.
+    #[prost(bool, tag = "7")]
+    pub is_suspect: bool,
     /// A batch as `Batches.Read` sends it.
     #[prost(bytes = "bytes", tag = "15")]
     pub batch: ::prost::bytes::Bytes,
@@ -8102,6 +8150,15 @@ pub struct QueuePartition {
     /// Why messages are not given or not copied.
     #[prost(string, tag = "13")]
     pub trouble: ::prost::alloc::string::String,
+    /// The messages that wait for the time that their publisher has set. They are not part of the backlog.
+    #[prost(uint64, tag = "14")]
+    pub delayed: u64,
+    /// The part of the backlog that waits for an earlier message with the same key.
+    #[prost(uint64, tag = "15")]
+    pub blocked: u64,
+    /// For how long the oldest message of the backlog has been due. 0 without a backlog. Absent if it is not known.
+    #[prost(uint64, optional, tag = "16")]
+    pub backlog_age_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeekQueueRequest {
@@ -8152,6 +8209,9 @@ pub struct DeadLettersRequest {
     /// The `next` of the response before.
     #[prost(message, optional, tag = "8")]
     pub from: ::core::option::Option<DeadLettersPlace>,
+    /// With `publishes`: also to a compacted stream, where the letter replaces a newer value of its key.
+    #[prost(bool, tag = "9")]
+    pub overwrites: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLettersPlace {
@@ -8174,6 +8234,8 @@ pub struct DeadLettersResponse {
     pub published_count: u64,
     #[prost(message, optional, tag = "4")]
     pub next: ::core::option::Option<DeadLettersPlace>,
+    #[prost(uint64, tag = "5")]
+    pub discarded_count: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribedDeadLetter {
@@ -8195,6 +8257,9 @@ pub struct DescribedDeadLetter {
     pub error: ::prost::alloc::string::String,
     #[prost(bool, tag = "8")]
     pub is_replayed: bool,
+    /// In the response to a replay: why this letter was not replayed.
+    #[prost(string, tag = "9")]
+    pub obstacle: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -8247,7 +8312,7 @@ pub enum SettleResult {
     Unavailable = 0,
     /// The outcome is stored.
     Ok = 1,
-    /// The ticket no longer counts: the message is settled, was given again, or has another leader.
+    /// The ticket no longer counts: the message is settled, was delivered again, or its leader has crashed.
     TicketOver = 2,
 }
 impl SettleResult {
@@ -8365,7 +8430,8 @@ pub mod queues_client {
             self
         }
         /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
-        /// message that the member holds has failed its try. A client keeps one call to each server.
+        /// message that the member holds has failed its try, unless the server has stopped. A client keeps one call to each
+        /// server.
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
@@ -8625,6 +8691,31 @@ pub mod queues_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
+        pub async fn discard_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/DiscardDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -8647,7 +8738,8 @@ pub mod queues_server {
             + std::marker::Send
             + 'static;
         /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
-        /// message that the member holds has failed its try. A client keeps one call to each server.
+        /// message that the member holds has failed its try, unless the server has stopped. A client keeps one call to each
+        /// server.
         async fn work(
             &self,
             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
@@ -8707,6 +8799,14 @@ pub mod queues_server {
         >;
         /// The same, and gives the message of each letter to the queue again.
         async fn replay_dead_letters(
+            &self,
+            request: tonic::Request<super::DeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
+        /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
+        async fn discard_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
         ) -> std::result::Result<
@@ -9254,6 +9354,51 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReplayDeadLettersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/DiscardDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiscardDeadLettersSvc<T: Queues>(pub Arc<T>);
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for DiscardDeadLettersSvc<T> {
+                        type Response = super::DeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::discard_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiscardDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11424,6 +11569,17 @@ pub struct QueueProgress {
     pub open_since: ::core::option::Option<i64>,
     #[prost(string, optional, tag = "7")]
     pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "8")]
+    pub delayed: u64,
+    #[prost(uint64, tag = "9")]
+    pub due: u64,
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "10")]
+    pub due_since: ::core::option::Option<i64>,
+    #[prost(uint64, tag = "11")]
+    pub blocked: u64,
+    #[prost(uint64, optional, tag = "12")]
+    pub first_blocked: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueTakeRequest {
@@ -18280,6 +18436,12 @@ pub struct PositionsRequest {
     /// The digest of the last answer.
     #[prost(fixed32, optional, tag = "2")]
     pub known_digest: ::core::option::Option<u32>,
+    /// Asks for the `states` of queues, in the format of feature level 17.
+    #[prost(bool, tag = "3")]
+    pub with_states: bool,
+    /// Without this, the answer leaves out the queues with `order` or `paused`.
+    #[prost(bool, tag = "4")]
+    pub knows_order_and_pause: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PositionsResponse {
@@ -18321,6 +18483,19 @@ pub struct GroupPositions {
     /// The texts of Kafka's offsets, by partition.
     #[prost(map = "uint32, string", tag = "11")]
     pub texts: ::std::collections::HashMap<u32, ::prost::alloc::string::String>,
+    /// Only for a queue, by partition. A partition without one begins anew at its offset.
+    #[prost(map = "uint32, message", tag = "12")]
+    pub states: ::std::collections::HashMap<u32, CopiedQueueState>,
+}
+/// What a queue has done in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopiedQueueState {
+    /// The messages before this offset are done, unless a page lists them.
+    #[prost(uint64, tag = "1")]
+    pub next_offset: u64,
+    /// Ascending, and encoded as in `__queues`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub pages: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DemoteRequest {
@@ -18373,6 +18548,9 @@ pub struct LinkQuestion {
     /// The ids of mirrors. Which of their partitions are known to be the same as in the source?
     #[prost(uint64, repeated, tag = "2")]
     pub mirrors: ::prost::alloc::vec::Vec<u64>,
+    /// The id of a queue whose stored states were replaced. The receiver loads them again.
+    #[prost(uint64, optional, tag = "3")]
+    pub replaced_queue: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LinkAnswer {

@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use liftbridge_commitlog::kafka::{KafkaHead, KafkaWriter};
 use liftbridge_kafka_codec::messages::{fetch, offset_commit, produce, sasl_authenticate, sasl_handshake};
 use liftbridge_kafka_codec::{Call, Frame, Records, RequestHeader, decode_response};
+use liftbridge_types::Header;
 use tokio::io::AsyncReadExt as _;
 
 use super::Failure;
@@ -40,10 +41,15 @@ impl KafkaLink {
 
     /// The frame of a request that stores `count` times this value in partition 0.
     pub fn batch(topic: &str, value: &[u8], count: u32, acks: i16) -> Bytes {
+        Self::batch_with_headers(topic, value, &[], count, acks)
+    }
+
+    /// The same with these headers in each record.
+    pub fn batch_with_headers(topic: &str, value: &[u8], headers: &[Header], count: u32, acks: i16) -> Bytes {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis();
         let (mut writer, now) = (KafkaWriter::default(), i64::try_from(now).expect("a time fits"));
         for index in 0..count {
-            writer.push((index, now), (None, Some(value)), std::iter::empty());
+            writer.push((index, now), (None, Some(value)), headers.iter().map(|it| (&*it.name, Some(&*it.value))));
         }
         let batch = writer.finish(0, -1, KafkaHead { last_offset_delta: count - 1, ..KafkaHead::default() });
         let partition_data = vec![produce::PartitionProduceData { index: 0, records: Records::Batches(vec![batch]) }];

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use liftbridge_client::Client;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::transactions_client::TransactionsClient;
 use liftbridge_tests::admin::{admin, admin_offline};
@@ -15,6 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::exactly_once::transactions::{answer, end_visibly};
+use crate::http::client::post;
 
 /// How many readings each stream got.
 const READINGS: usize = 40;
@@ -203,6 +205,27 @@ async fn a_note_of_level_16_shows_that_a_log_file_has_lost_its_end() {
     assert!(verdict.code == 1 && words.contains("0 2 - - 0 they were stored, and are in no file"), "{verdict:?}");
 }
 
+#[tokio::test]
+async fn delayed_blocked_and_locked_messages_of_level_17_go_on() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/delays-v17"), directory.path());
+    let server = Server::start(directory.path()).await;
+    let client = Client::builder([server.grpc.to_string()]).connect().await.unwrap();
+    let mail = client.describe_queue("mail").await.unwrap();
+    assert!(mail.definition.settings.is_paused);
+    // The day on which this test runs decides whether the message is due.
+    let reminders = &mail.partitions[0];
+    assert_eq!(reminders.delayed + reminders.backlog.unwrap(), 1, "{reminders:?}");
+    assert_eq!(reminders.acked, 1);
+    assert_eq!(client.describe_queue("billing").await.unwrap().partitions[0].blocked, 1);
+
+    // The worker that had `locked` when the server stopped has got this ticket.
+    let ack = r#"[{"ticket":"9-5-0-0-2726189823164416001","outcome":"ack"}]"#;
+    post(&server, "/v1/queues/billing/settle", ack).header("content-type", "application/json").send().await.json(200);
+    let worked = admin(&server, &["queues", "work", "billing", "--count", "1", "--exec", "cat"]).await;
+    assert_eq!(worked.succeeded(), "blocked");
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -236,21 +259,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 16", async {
-        while snapshot_levels(&data) != [16].into() {
+    within("only snapshots of level 17", async {
+        while snapshot_levels(&data) != [17].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 16"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 17"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 16)] {
+    for (finalize, level) in [("manual", 2), ("auto", 17)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

@@ -13,6 +13,7 @@ mod large_bodies;
 mod listener;
 mod pages;
 mod publishing;
+mod queue_administration;
 mod queues;
 mod readers;
 mod refusals;

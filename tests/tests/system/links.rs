@@ -7,6 +7,7 @@ mod failover;
 mod merges;
 mod mirrors;
 mod proxy;
+mod queues;
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -34,7 +35,10 @@ impl Site {
     }
 
     async fn start_with(options: Options) -> Self {
-        let directory = TempDir::new().unwrap();
+        Self::start_in(TempDir::new().unwrap(), options).await
+    }
+
+    async fn start_in(directory: TempDir, options: Options) -> Self {
         let server = Server::start_with(&directory.path().join("data"), &options).await;
         Self { client: client_of([server.grpc]).await, proxy: Proxy::to(server.grpc).await, server, options, directory }
     }

@@ -2,7 +2,11 @@
 
 mod cluster;
 mod dead_letters;
+mod delays;
+mod order;
+mod restarts;
 mod retries;
+mod watching;
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use liftbridge_client::{
     AckPolicy, Client, ClientBuilder, Compression, Outgoing, PartitionId, Partitioner, RoundRobin, StreamSetting,
 };
 use liftbridge_ingest_formats::{Charset, FileMessage};
-use liftbridge_types::{Message, message_id};
+use liftbridge_types::{Message, Timestamp, message_id, parse_time};
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions;
@@ -67,6 +67,12 @@ pub(crate) struct PublishArguments {
     /// Deliver messages only for so long after they are stored, as in 1h.
     #[arg(long, value_parser = values::duration, value_name = "TIME")]
     ttl: Option<Duration>,
+    /// Queues deliver the messages only so long after they are stored, as in 10m. At most 30d.
+    #[arg(long, value_parser = values::duration, value_name = "TIME")]
+    delay: Option<Duration>,
+    /// Queues deliver the messages only from this time on, as in 2026-12-24T10:00:00+01:00.
+    #[arg(long, conflicts_with = "delay", value_parser = time_with_zone, value_name = "TIME")]
+    deliver_at: Option<Timestamp>,
     /// Publish to this partition.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
@@ -128,6 +134,15 @@ pub(crate) async fn run(
     }
     client.close().await;
     delivered
+}
+
+/// Reads a time of delivery. A guessed time zone could run a job hours early, which cannot be undone.
+fn time_with_zone(text: &str) -> Result<Timestamp, String> {
+    let written = parse_time(text, values::now()).map_err(|error| error.to_string())?;
+    if written.is_zone_assumed {
+        return Err("it is ambiguous: end the time with Z for UTC, or with an offset such as +01:00".to_owned());
+    }
+    Ok(written.time)
 }
 
 /// Connects to the cluster. If a server is restarting, keeps trying for as long as a message would wait for an ack.
@@ -209,6 +224,12 @@ impl PublishArguments {
         }
         if let Some(time) = self.ttl {
             message = message.time_to_live(time);
+        }
+        if let Some(delay) = self.delay {
+            message = message.delay(delay);
+        }
+        if let Some(time) = self.deliver_at {
+            message = message.deliver_at(time);
         }
         for (name, value) in &self.headers {
             message = message.header(name.clone(), value.clone());

@@ -42,6 +42,16 @@ pub(crate) enum QueuesCommand {
         #[command(flatten)]
         confirmation: ConfirmationArguments,
     },
+    /// Stop the deliveries of a queue. Its workers stay, and finish the messages that they hold.
+    Pause {
+        /// The name of the queue.
+        queue: String,
+    },
+    /// Let a paused queue deliver again.
+    Resume {
+        /// The name of the queue.
+        queue: String,
+    },
     /// Give a queue another owner. Its retries and dead letters are copied with the rights and quotas of that user.
     Give {
         /// The name of the queue.
@@ -72,6 +82,8 @@ pub(crate) enum QueuesCommand {
     Dead(dead::DeadArguments),
     /// Redeliver the messages of dead letters in their queue. No other reader gets them.
     Replay(dead::ReplayArguments),
+    /// Mark dead letters as handled without a replay. They stay in their stream, and `queues dead --all` lists them.
+    Discard(dead::DiscardArguments),
 }
 
 /// The server checks the values, so that all clients get the same answer.
@@ -105,6 +117,10 @@ pub(crate) struct SettingArguments {
     /// With `local`, messages that a link has merged from other clusters are passed over. A new queue has `any`.
     #[arg(long, value_parser = ["any", "local"])]
     origin: Option<String>,
+    /// With `key`, the messages of one key are delivered one at a time, in the order of their partition. A new queue
+    /// has `none`.
+    #[arg(long, value_parser = ["none", "key"])]
+    order: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -136,7 +152,8 @@ fn start(text: &str) -> Result<QueueStart, String> {
 
 impl SettingArguments {
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { lock, tries, retry, start, isolation, open_max, dead_letter, dead_letter_body, origin } = self;
+        let Self { lock, tries, retry, start, isolation, open_max, dead_letter, dead_letter_body, origin, order } =
+            self;
         let all = [
             ("lock", lock),
             ("tries", tries),
@@ -145,6 +162,7 @@ impl SettingArguments {
             ("isolation", isolation),
             ("open-max", open_max),
             ("origin", origin),
+            ("order", order),
             ("dead-letter", dead_letter),
             ("dead-letter-body", dead_letter_body.map(|has_body| has_body.to_string())),
         ];
@@ -178,6 +196,14 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
             let view = DefinitionView::of(&client.alter_queue(&queue, changes(streams, settings)).await?);
             output.result(&view, || format!("changed the queue `{queue}`\n{}", view.text()))
         }
+        QueuesCommand::Pause { queue } => {
+            let view = DefinitionView::of(&client.pause_queue(&queue).await?);
+            output.result(&view, || format!("paused the queue `{queue}`; retention does not wait for it"))
+        }
+        QueuesCommand::Resume { queue } => {
+            let view = DefinitionView::of(&client.resume_queue(&queue).await?);
+            output.result(&view, || format!("resumed the queue `{queue}`"))
+        }
         QueuesCommand::Give { queue, to } => {
             let view = DefinitionView::of(&client.give_queue(&queue, &to).await?);
             output.result(&view, || format!("gave the queue `{queue}` to `{to}`\n{}", view.text()))
@@ -203,5 +229,6 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
         QueuesCommand::Work(arguments) => work::run(arguments, client).await,
         QueuesCommand::Dead(arguments) => dead::list(arguments, client, output).await,
         QueuesCommand::Replay(arguments) => dead::replay(arguments, client, output).await,
+        QueuesCommand::Discard(arguments) => dead::discard(arguments, client, output).await,
     }
 }

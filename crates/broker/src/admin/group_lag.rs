@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::broker::AdminCalls;
 use crate::histories::{EndHistories, MeasuredLags};
-use crate::peers::calls::AskGroupStreams;
+use crate::peers::calls::{AskGroupStreams, OldestTimes, ReadPosition};
 use crate::read::KeptPositions;
 use crate::reports::{CommittedOffsets, GroupLag, GroupStream, KafkaGroupSize};
 use crate::streams::{CURSORS, LocalStream};
@@ -47,6 +47,10 @@ impl Position {
     fn key(&self) -> (StreamId, PartitionId) {
         (self.stream.id, self.partition)
     }
+
+    fn to_read(&self) -> ReadPosition {
+        ReadPosition { stream: self.stream.id, partition: self.partition, offset: self.next.unwrap_or_default() }
+    }
 }
 
 /// What one measurement has found so far.
@@ -61,7 +65,8 @@ impl AdminCalls<'_> {
     /// Measures the lag of the groups whose positions are kept here, for the next [`Self::show_metrics`]. If a leader
     /// does not answer, the last known end counts.
     pub async fn measure_group_lags(self) {
-        let (mut histories, now) = (self.node.histories.ends.lock().await, self.node.replicas.clock.elapsed());
+        let mut histories = self.node.histories.ends.lock().await;
+        let now = self.node.replicas.clock.elapsed();
         if histories.measured_at.is_none_or(|at| now.saturating_sub(at) >= FRESH_FOR) {
             self.measure(&mut histories).await;
         }
@@ -70,7 +75,8 @@ impl AdminCalls<'_> {
     /// The same, but only a measurement counts that begins after this call. The callers that wait for it share it.
     pub(super) async fn measure_group_lags_anew(self) {
         let count = || self.node.histories.measurement_count.load(Ordering::SeqCst);
-        let (before, mut histories) = (count(), self.node.histories.ends.lock().await);
+        let before = count();
+        let mut histories = self.node.histories.ends.lock().await;
         if count() == before || histories.measured_at.is_none() {
             self.measure(&mut histories).await;
         }
@@ -88,24 +94,42 @@ impl AdminCalls<'_> {
             slowest.entry(position.key()).and_modify(|slowest| *slowest = next.min(*slowest)).or_insert(next);
         }
         histories.partitions.retain(|key, _| slowest.contains_key(key));
-        let (ranges, now) = (self.node.ask_committed(slowest.keys().copied().collect()).await, clock.elapsed());
-        let is_partial = is_partial || positions.len() == POSITIONS_MAX || ranges.len() < slowest.len();
-        let committed: HashMap<_, _> = ranges.into_iter().collect();
-        for (key, offsets) in &committed {
+        let backlogs = self.node.ask_backlogs(positions.iter().map(Position::to_read).collect()).await;
+        let now = clock.elapsed();
+        let is_partial = is_partial || positions.len() == POSITIONS_MAX || backlogs.logs.len() < slowest.len();
+        for (key, offsets) in &backlogs.logs {
             let Some(slowest) = slowest.get(key) else { continue };
             histories.partitions.entry(*key).or_default().note(offsets.messages(), now, *slowest);
         }
         let lags = positions.into_iter().filter_map(|position| {
             let history = histories.partitions.get(&position.key())?;
-            let offsets = committed.get(&position.key()).copied().unwrap_or_default();
+            let offsets = backlogs.logs.get(&position.key()).copied().unwrap_or_default();
+            let times = backlogs.times_at(position.to_read());
             let Position { group, is_kafka, stream, partition, next } = position;
-            let (stream, Range { start, end }) = (stream.name.clone(), history.range()?);
-            let behind_for = history.age_of(next.unwrap_or_default(), now);
+            let stream = stream.name.clone();
+            let Range { start, end } = history.range()?;
+            let behind_for = match times {
+                OldestTimes::Known(times) => clock.now().since(times.stored_at),
+                OldestTimes::NoMessage => Duration::ZERO,
+                OldestTimes::Unknown => history.age_of(next.unwrap_or_default(), now),
+            };
+            let is_age_unknown = times == OldestTimes::Unknown;
             // If the leader has not answered, the history has its last known ends.
             let log = CommittedOffsets { start, message_end: end, ..offsets };
             let lag = self.node.lag(stream.as_str(), partition, &log, next);
             let skipped = end.since(next.unwrap_or_default().max(start)).saturating_sub(lag);
-            Some(GroupLag { group, is_kafka, stream, partition, position: next, start, end, behind_for, skipped })
+            Some(GroupLag {
+                group,
+                is_kafka,
+                stream,
+                partition,
+                position: next,
+                start,
+                end,
+                behind_for,
+                is_age_unknown,
+                skipped,
+            })
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });
         histories.measured_at = Some(now);
@@ -113,7 +137,8 @@ impl AdminCalls<'_> {
 
     /// The streams in which this server keeps positions of Liftbridge's own groups.
     pub(crate) async fn kept_group_streams(self) -> Vec<GroupStream> {
-        let (kept, mut streams) = (self.broker.cursors().positions_of_groups(POSITIONS_MAX).await, Vec::new());
+        let kept = self.broker.cursors().positions_of_groups(POSITIONS_MAX).await;
+        let mut streams = Vec::new();
         for (group, view) in &kept.groups {
             let known = view.streams().into_iter().filter_map(|name| self.node.replicas.streams.get(name));
             streams.extend(known.map(|stream| GroupStream { group: group.clone(), stream: stream.id }));
@@ -122,7 +147,9 @@ impl AdminCalls<'_> {
     }
 
     async fn find_positions(self) -> Found {
-        let (mut found, mut of_kafka, mut kept) = (Found::default(), Found::default(), KeptPositions::default());
+        let mut found = Found::default();
+        let mut of_kafka = Found::default();
+        let mut kept = KeptPositions::default();
         // After the timeout, the positions found so far count.
         let finding = async {
             kept = self.broker.cursors().positions_of_groups(POSITIONS_MAX).await;
@@ -165,7 +192,8 @@ impl AdminCalls<'_> {
     /// Adds the members, and the streams in which other servers keep positions: the positions of one group are spread
     /// over the partitions of `__cursors`. Returns whether all these servers have answered.
     async fn add_other_streams(self, groups: &mut BTreeMap<String, GroupView>) -> bool {
-        let (member, local) = (&self.node.member, &self.node.replicas.streams);
+        let member = &self.node.member;
+        let local = &self.node.replicas.streams;
         let agreed = Vec::from_iter(member.metadata.state().groups().iter().cloned());
         for group in agreed {
             groups.entry(group.id.to_string()).or_default().members = MemberView::all_of(&group);
@@ -185,7 +213,8 @@ impl AdminCalls<'_> {
     }
 
     async fn find_kafka_positions(self, found: &mut Found) {
-        let (kafka, request) = (self.broker.kafka(), Authorized::internal(()));
+        let kafka = self.broker.kafka();
+        let request = Authorized::internal(());
         for partition in kafka.led_group_partitions() {
             let listed = kafka.describe_groups(&request, partition, None).await;
             found.is_partial |= listed.is_err();

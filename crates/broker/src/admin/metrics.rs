@@ -146,24 +146,36 @@ pub(crate) fn show_stream(stream: &StreamName, gauges: &StreamGauges) {
     metrics::gauge!(STORED_BYTES, "stream" => label()).set(as_gauge(gauges.stored_bytes));
 }
 
+/// The lag of a group in the partitions of one stream.
+#[derive(Default)]
+struct StreamLag {
+    messages: u64,
+    age: Duration,
+    is_age_unknown: bool,
+}
+
 /// Shows the lag of groups by stream, to the recorder of one scrape.
 pub(crate) fn show_lags(MeasuredLags { lags, is_partial, .. }: &MeasuredLags) {
     metrics::describe_gauge!(GROUP_LAG_PARTIAL, "1 if the lag of some positions here is missing or old, else 0.");
     metrics::gauge!(GROUP_LAG_PARTIAL).set(u8::from(*is_partial));
     let messages = "Messages that a group has not processed, by group and stream. Add up all servers.";
     metrics::describe_gauge!(GROUP_LAG, Unit::Count, messages);
-    let seconds =
-        "For how long this server has known of the oldest of these messages. Take the largest of all servers.";
+    let seconds = "The age of the oldest of these messages. Take the largest of all servers.";
     metrics::describe_gauge!(GROUP_LAG_SECONDS, Unit::Seconds, seconds);
-    let mut by_stream: BTreeMap<_, (u64, Duration)> = BTreeMap::new();
+    let mut by_stream: BTreeMap<_, StreamLag> = BTreeMap::new();
     for lag in lags {
-        let (messages, time) = by_stream.entry((&lag.group, lag.protocol(), &lag.stream)).or_default();
-        (*messages, *time) = (*messages + lag.messages(), lag.behind_for.max(*time));
+        let sum = by_stream.entry((&lag.group, lag.protocol(), &lag.stream)).or_default();
+        sum.messages += lag.messages();
+        sum.age = sum.age.max(lag.behind_for);
+        sum.is_age_unknown |= lag.is_age_unknown;
     }
-    for ((group, protocol, stream), (messages, time)) in by_stream {
+    for ((group, protocol, stream), StreamLag { messages, age, is_age_unknown }) in by_stream {
         let labels = [("group", group.clone()), ("protocol", protocol.to_owned()), ("stream", stream.to_string())];
         metrics::gauge!(GROUP_LAG, &labels).set(as_gauge(messages));
-        metrics::gauge!(GROUP_LAG_SECONDS, &labels).set(time.as_secs_f64());
+        // A lower bound lets the alert fire, but 0 would say that the group is up to date.
+        if !is_age_unknown || !age.is_zero() {
+            metrics::gauge!(GROUP_LAG_SECONDS, &labels).set(age.as_secs_f64());
+        }
     }
 }
 

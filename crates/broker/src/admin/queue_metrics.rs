@@ -9,6 +9,12 @@ use crate::queue_state::ActiveQueues;
 use crate::reports::QueueMetrics;
 
 const BACKLOG: &str = "liftbridge_queue_backlog";
+const BACKLOG_AGE: &str = "liftbridge_queue_backlog_age_seconds";
+const DELAYED: &str = "liftbridge_queue_delayed";
+const BLOCKED_MESSAGES: &str = "liftbridge_queue_blocked_messages";
+const WORKERS: &str = "liftbridge_queue_members";
+const PAUSED: &str = "liftbridge_queue_paused";
+const WAITING: &str = "liftbridge_queue_waiting";
 const PENDING: &str = "liftbridge_queue_open";
 const DEAD_LETTERING: &str = "liftbridge_queue_leaving";
 const BLOCKED: &str = "liftbridge_queue_blocked";
@@ -21,26 +27,29 @@ const DEAD: &str = "liftbridge_queue_dead_total";
 const DROPPED: &str = "liftbridge_queue_dropped_total";
 const MISSED: &str = "liftbridge_queue_missed_total";
 
-/// The most pairs of a queue and a stream that a scrape shows. Clients choose the names of queues.
-const QUEUE_STREAMS_MAX: usize = 5000;
-
 /// Shows queues to the recorder of one scrape.
 pub(super) fn show_queues(measured: &[QueueMetrics]) {
     describe();
-    for QueueMetrics { queue, stream, backlog, pending, dead_lettering, pending_for, totals, is_blocked } in
-        measured.iter().take(QUEUE_STREAMS_MAX)
-    {
+    for sums in measured.iter().take(QueueMetrics::COUNT_MAX) {
+        let QueueMetrics { queue, stream, pending_for, totals, .. } = sums;
         let labels = vec![Label::new("queue", queue.to_string()), Label::new("stream", stream.to_string())];
-        let blocked = is_blocked.map(u64::from);
         for (name, count) in [
-            (BACKLOG, *backlog),
-            (PENDING, Some(*pending)),
-            (DEAD_LETTERING, Some(*dead_lettering)),
-            (BLOCKED, blocked),
+            (BACKLOG, sums.backlog),
+            (DELAYED, Some(sums.delayed)),
+            (BLOCKED_MESSAGES, Some(sums.blocked)),
+            (WORKERS, sums.worker_count),
+            (PAUSED, Some(u64::from(sums.is_paused))),
+            (PENDING, Some(sums.pending)),
+            (WAITING, Some(sums.waiting)),
+            (DEAD_LETTERING, Some(sums.dead_lettering)),
+            (BLOCKED, sums.owner_lacks_right.map(u64::from)),
         ] {
             if let Some(count) = count {
                 metrics::gauge!(name, labels.clone()).set(as_gauge(count));
             }
+        }
+        if let Some(age) = sums.backlog_age {
+            metrics::gauge!(BACKLOG_AGE, labels.clone()).set(age.as_secs_f64());
         }
         metrics::gauge!(OLDEST_PENDING, labels.clone()).set(pending_for.as_secs_f64());
         let counts = [totals.delivered, totals.acked, totals.retried, totals.dropped, totals.missed];
@@ -55,7 +64,7 @@ pub(super) fn show_queues(measured: &[QueueMetrics]) {
 
 /// Only a leader of its partitions knows that copies of a queue fail.
 pub(super) fn show_stuck_copies(queues: &ActiveQueues) {
-    for queue in queues.loaded().iter().take(QUEUE_STREAMS_MAX) {
+    for queue in queues.loaded().iter().take(QueueMetrics::COUNT_MAX) {
         metrics::gauge!(COPIES_STUCK, "queue" => queue.name()).set(u8::from(queue.is_stuck()));
     }
 }
@@ -63,6 +72,16 @@ pub(super) fn show_stuck_copies(queues: &ActiveQueues) {
 fn describe() {
     metrics::describe_gauge!(COPIES_STUCK, "1 if retries or dead letters of the queue have failed here for a minute.");
     metrics::describe_gauge!(BACKLOG, Unit::Count, "Messages that a queue has never delivered, by queue and stream.");
+    metrics::describe_gauge!(
+        BACKLOG_AGE,
+        Unit::Seconds,
+        "For how long the oldest message of the backlog has been due."
+    );
+    metrics::describe_gauge!(DELAYED, Unit::Count, "Messages that wait for the time that their publisher has set.");
+    metrics::describe_gauge!(BLOCKED_MESSAGES, Unit::Count, "Messages that wait for an earlier one with the same key.");
+    metrics::describe_gauge!(WORKERS, Unit::Count, "The workers of the queue. Each of its streams shows all of them.");
+    metrics::describe_gauge!(PAUSED, "1 if the queue is paused.");
+    metrics::describe_gauge!(WAITING, Unit::Count, "Pending messages that wait for their next attempt.");
     metrics::describe_gauge!(PENDING, Unit::Count, "Messages that a queue has delivered and that are not done.");
     metrics::describe_gauge!(
         DEAD_LETTERING,

@@ -13,7 +13,7 @@ use crate::admin::administration::TroubledPage;
 use crate::broker::AdminCalls;
 use crate::node::Node;
 use crate::peers::PeerError;
-use crate::peers::calls::AskReport;
+use crate::peers::calls::{AskCommitted, AskReport};
 use crate::reports::{
     CommittedOffsets, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport, ShownSetting,
     StreamDetails, StreamUse,
@@ -140,11 +140,13 @@ impl AdminCalls<'_> {
     async fn details_of(self, id: StreamId) -> StreamDetails {
         let Some(stream) = self.node.replicas.streams.get_by_id(id) else { return StreamDetails::default() };
         let led = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
-        let ranges = self.node.led_committed(led.map(|replica| (id, replica.route().partition)).collect()).await;
+        let partitions = led.map(|replica| (id, replica.route().partition)).collect();
+        let ranges = self.node.led_committed(AskCommitted { partitions, positions: Vec::new() }).await.ranges;
         let partitions = ranges.into_iter().filter_map(|((_, partition), committed)| {
             let offsets = committed.messages();
             let replica = stream.partition(partition)?.replica()?;
-            let (status, stored_bytes) = (replica.status(), replica.published_state().stored_bytes());
+            let status = replica.status();
+            let stored_bytes = replica.published_state().stored_bytes();
             let held_back = status.high_watermark.since(status.decided.decided_end);
             let messages = self.node.messages_in(stream.name.as_str(), partition, &committed, &offsets);
             Some(PartitionUse { partition, offsets, messages, held_back, stored_bytes })

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
-use crate::streams::LocalPartition;
+use crate::streams::{LocalPartition, QUEUES};
 
 /// How long the other brokers may take to become leaders.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,9 +31,21 @@ pub(super) struct QueuedPartitions {
 }
 
 impl QueuedPartitions {
-    pub(super) fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
+    /// Holds the partitions, and saves the locks of the jobs that run on their messages.
+    pub(super) async fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
+        // Those locks are written to `__queues`, so its partitions are held last.
+        let is_store = |partition: &Arc<LocalPartition>| partition.route().stream.as_str() == QUEUES.name;
+        let (stores, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(is_store);
+        let mut held = Self { broker: broker.clone(), partitions: Vec::new() };
+        held.add(others);
+        broker.queues().hand_over(&held.partitions).await;
+        held.add(stores);
+        held
+    }
+
+    fn add(&mut self, partitions: Vec<Arc<LocalPartition>>) {
         partitions.iter().for_each(|partition| partition.forwarding().hold());
-        Self { broker: broker.clone(), partitions }
+        self.partitions.extend(partitions);
     }
 
     /// Waits until all accepted messages are committed. Returns whether they are.
@@ -83,7 +95,10 @@ impl LeadershipCalls<'_> {
         let streams = node.replicas.streams.all();
         let all = streams.iter().flat_map(|stream| &stream.partitions);
         let led = all.filter(|partition| partition.leading_replica().is_some_and(|replica| replica.is_replicated()));
-        let held = QueuedPartitions::new(self.broker, led.cloned().collect());
+        let led = Vec::from_iter(led.cloned());
+        // Partitions without other replicas lose their leader too.
+        self.broker.queues().hand_over_all().await;
+        let held = QueuedPartitions::new(self.broker, led).await;
         // Publishes that are not committed by then end with an error that says so.
         held.settle().await;
         held.give_away();
@@ -107,7 +122,7 @@ impl LeadershipCalls<'_> {
     pub(crate) async fn give_back(self, command: MoveLeader) {
         let MoveLeader { partition: name, to, .. } = &command;
         let Some(partition) = self.partition_of(&command) else { return };
-        let held = QueuedPartitions::new(self.broker, vec![partition]);
+        let held = QueuedPartitions::new(self.broker, vec![partition]).await;
         if !held.settle().await {
             tracing::debug!(stream = %name.stream, partition = %name.partition, %to,
                 "a leadership is given back later: not everything is committed");

@@ -83,8 +83,8 @@ impl LeadershipCalls<'_> {
                 logged_batch = batch;
             }
             moves.truncate(batch);
-            let held =
-                QueuedPartitions::new(self.broker, moves.iter().filter_map(|one| self.partition_of(one)).collect());
+            let partitions = moves.iter().filter_map(|one| self.partition_of(one)).collect();
+            let held = QueuedPartitions::new(self.broker, partitions).await;
             if !held.settle().await {
                 // These wait for the last move, or they would delay every step.
                 let is_stuck = |one: &mut _| !self.partition_of(one).is_some_and(|partition| partition.is_settled());

@@ -14,6 +14,7 @@ use liftbridge_groups::kafka::{
 use liftbridge_metadata_raft::{Queue, QueueOwner, QueuedStream, Stream};
 use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, StreamId, group_of_cursor};
 
+use super::queue_states::{CopiedState, StateSummary};
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
 use crate::queues::rights_for_copies;
@@ -30,7 +31,7 @@ pub enum PositionKind {
     Cursor,
     /// A group of Kafka's clients.
     Kafka,
-    /// A queue. Its position is its oldest pending message.
+    /// A queue. Its position is its oldest message that is not done.
     Queue,
 }
 
@@ -64,6 +65,26 @@ pub struct QueueDefinition {
     pub is_share_group: bool,
     /// See [`Queue::has_kafka_defaults`].
     pub has_kafka_defaults: bool,
+    /// The states that are worth a copy. These stay in their cluster.
+    pub summaries: Vec<StateSummary>,
+    /// By partition. Empty unless a mirror has asked for them.
+    pub states: BTreeMap<u32, CopiedState>,
+}
+
+impl QueueDefinition {
+    pub(crate) fn of(queue: &Queue) -> Self {
+        Self {
+            settings: queue.texts().clone(),
+            is_share_group: queue.is_share_group,
+            has_kafka_defaults: queue.has_kafka_defaults(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether it is ordered or paused. A queue does not store the defaults of these settings.
+    pub fn needs_delays_level(&self) -> bool {
+        self.settings.contains_key("order") || self.settings.contains_key("paused")
+    }
 }
 
 impl Positions {
@@ -189,9 +210,8 @@ impl LinkCalls<'_> {
                     is_own: own.iter().any(|entry| entry.progress.head.totals.delivered > 0),
                     has_members: !workers.is_empty(),
                     queue: QueueDefinition {
-                        settings: queue.texts().clone(),
-                        is_share_group: queue.is_share_group,
-                        has_kafka_defaults: queue.has_kafka_defaults(),
+                        summaries: own.iter().filter_map(|entry| StateSummary::of(&entry.progress)).collect(),
+                        ..QueueDefinition::of(&queue)
                     },
                 }
             }));

@@ -19,7 +19,7 @@ use liftbridge_transactions::{
     AskOutcome, ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant,
     Producer, Serial, TransactionError,
 };
-use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId};
+use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId, Timestamp};
 
 use crate::access_follower::AccessStatus;
 use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
@@ -88,8 +88,74 @@ pub struct AskReport {
 }
 
 /// Asks a server for the committed messages of those of these partitions that it leads.
-#[derive(Clone, Debug)]
-pub struct AskCommitted(pub Vec<(StreamId, PartitionId)>);
+#[derive(Clone, Debug, Default)]
+pub struct AskCommitted {
+    /// The partitions.
+    pub partitions: Vec<(StreamId, PartitionId)>,
+    /// Positions in them, to learn the age of the messages that wait there. An older release ignores them.
+    pub positions: Vec<ReadPosition>,
+}
+
+/// The answer to [`AskCommitted`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Committed {
+    /// The partitions that the server leads.
+    pub ranges: CommittedRanges,
+    /// One for each position that lies before the end of such a partition.
+    pub oldest: Vec<OldestMessage>,
+}
+
+/// Where a group or a queue goes on reading.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReadPosition {
+    /// The stream.
+    pub stream: StreamId,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The next offset. It may lie before the start of the log.
+    pub offset: Offset,
+}
+
+impl ReadPosition {
+    /// Its partition, as [`CommittedRanges`] names it.
+    pub fn key(self) -> (StreamId, PartitionId) {
+        (self.stream, self.partition)
+    }
+}
+
+/// The first message at or after a position. Aborted and expired messages do not count. Those that an open transaction
+/// holds back do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldestMessage {
+    /// The position.
+    pub position: ReadPosition,
+    /// Its times. They may be known from an earlier read, although there is a trouble now.
+    pub times: OldestTimes,
+    /// Why it cannot be read now.
+    pub trouble: Option<String>,
+}
+
+/// What a leader knows of the times of an [`OldestMessage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OldestTimes {
+    /// It has not been able to read the message yet.
+    Unknown,
+    /// No offset from the position on has a message.
+    NoMessage,
+    /// It has read the message.
+    Known(MessageTimes),
+}
+
+/// The times from which the age of a message counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessageTimes {
+    /// Its time in the log.
+    pub stored_at: Timestamp,
+    /// When queues may deliver it. It is later than `stored_at` only for a delayed message.
+    pub due_at: Timestamp,
+    /// The earliest due time of this message and all later ones. `None` if too many delayed messages hide it.
+    pub earliest_due_at: Option<Timestamp>,
+}
 
 /// Asks a server in which streams it keeps positions of consumer groups. An older release names none.
 #[derive(Clone, Copy, Debug)]
@@ -215,7 +281,7 @@ calls! {
     Unread(UnreadPartitions) -> (), |_| MOMENT;
     AccessStatus(AskAccessStatus) -> AccessStatus, |_| ACCESS_TIMEOUT;
     Report(AskReport) -> Option<Box<ServerReport>>, |_| SURVEY;
-    Committed(AskCommitted) -> CommittedRanges, |_| SURVEY;
+    Committed(AskCommitted) -> Committed, |_| SURVEY;
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
     // The groups are loaded first, and then the offsets are committed.
     KafkaOffsets(KafkaOffsetChanges) -> Result<(), KafkaGroupsError>, |_| Duration::from_secs(8);

@@ -10,8 +10,8 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BatchRole, EncodedBatch};
 use liftbridge_partition::{
-    BatchOrder, BatchRefusal, CheckedBatch, Handover, KafkaRefusal, Producer, Publish, PublishBatch, PublishError,
-    PublishOutcome, StreamPolicy, Writer, cost_bytes,
+    BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch,
+    PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes,
 };
 use liftbridge_transactions::Grants;
 use liftbridge_types::{AckPolicy, Codec, Header, Message, Offset, Stamp};
@@ -41,6 +41,8 @@ pub struct BatchPublisher {
     only_checks: bool,
     /// See [`Self::with_grants`].
     grants: Option<Grants>,
+    /// See [`Self::unanswered`].
+    if_bad_delay: IfBadDelay,
 }
 
 /// A batch that its partition has.
@@ -71,6 +73,7 @@ impl PublishCalls<'_> {
             tells_others: true,
             only_checks: false,
             grants: None,
+            if_bad_delay: IfBadDelay::Refuse,
         })
     }
 }
@@ -82,13 +85,15 @@ impl BatchPublisher {
     /// See [`BatchRefusal`].
     pub async fn check(&self, batch: Bytes, expected: Option<Offset>) -> Result<Checked<CheckedBatch>, BatchRefusal> {
         let policy = self.policy();
+        let delays = self.broker.publishing().delay_rules(&policy);
         let Some(checker) = self.checker() else {
-            return policy.check_batch(batch.into(), expected, |_, _| {}).map(Checked::exempt);
+            return policy.check_batch(batch.into(), expected, delays, |_, _| {}).map(Checked::exempt);
         };
         let bytes = EncodedBatch::bytes_to_check(&batch);
         let read = move |checker: &mut SchemaChecker, progress: &mut CheckProgress| {
-            policy
-                .check_batch(batch.to_vec(), expected, |index, content| checker.check_message(progress, index, content))
+            policy.check_batch(batch.to_vec(), expected, delays, |index, content| {
+                checker.check_message(progress, index, content)
+            })
         };
         checker.check_batch(bytes, read, |mut refused| refused.swap_remove(0).into()).await
     }
@@ -104,14 +109,18 @@ impl BatchPublisher {
         now: i64,
     ) -> Result<Checked<CheckedBatch>, KafkaRefusal> {
         let policy = self.policy();
+        let delays = self.broker.publishing().delay_rules(&policy);
+        let if_bad_delay = self.if_bad_delay;
         let Some(checker) = self.checker() else {
-            return policy.check_kafka(batch, writer, now, |_, _| {}).map(Checked::exempt);
+            return policy.check_kafka(batch, writer, now, delays, if_bad_delay, |_, _| {}).map(Checked::exempt);
         };
         // A compressed batch does not say how large it is.
         let bytes = batch.wire_bytes() * if batch.head().codec == Codec::None { 1 } else { USUAL_EXPANSION };
         let batch = batch.clone();
         let read = move |checker: &mut SchemaChecker, progress: &mut CheckProgress| {
-            policy.check_kafka(&batch, writer, now, |index, content| checker.check_message(progress, index, content))
+            policy.check_kafka(&batch, writer, now, delays, if_bad_delay, |index, content| {
+                checker.check_message(progress, index, content)
+            })
         };
         checker.check_batch(bytes, read, KafkaRefusal::Schema).await
     }
@@ -139,6 +148,12 @@ impl BatchPublisher {
     #[must_use]
     pub fn without_others(self) -> Self {
         Self { tells_others: false, ..self }
+    }
+
+    /// The same publisher for a Kafka client that gets no answers. Its bad delays are ignored instead of refused.
+    #[must_use]
+    pub fn unanswered(self) -> Self {
+        Self { if_bad_delay: IfBadDelay::Ignore, ..self }
     }
 
     /// The same publisher for a client that adds each partition to its transaction before it writes there.
@@ -201,6 +216,7 @@ impl BatchPublisher {
         let reply = order.reply(move |outcome| drop(sender.send(outcome)));
         let partition = &target.partition;
         let owner = stamp.and_then(|_| self.sender.clone());
+        broker.publishing().count_ignored_delays(checked.ignored_delay_count());
         let batch = PublishBatch { batch: checked, ack_policy: *ack_policy, stamp, owner, order: order.clone() };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);

@@ -28,6 +28,8 @@ pub(crate) struct Burst {
     owner: Option<Owner>,
     /// Whether the partition is paused and holds some of the messages. Then the broker has to resume it.
     is_held: bool,
+    /// Whether one of the messages has a delay, which is not checked yet.
+    has_delays: bool,
 }
 
 impl Burst {
@@ -51,6 +53,7 @@ impl Burst {
         let request = request.into_inner();
         let cost = cost_bytes(request.payload_bytes());
         self.cost_bytes = self.cost_bytes.saturating_add(cost);
+        self.has_delays |= request.asks_for_delay();
         self.messages.push((request, reply));
         cost
     }
@@ -130,6 +133,9 @@ impl Burst {
         permit: &AdmissionPermit,
     ) {
         self.cost_bytes = 0;
+        if self.has_delays {
+            self.check_delays(broker);
+        }
         let entering = partition.enter();
         if under.is_some_and(|epoch| !partition.is_led_here_under(epoch)) {
             return self.refuse(&PublishError::NotLeader);
@@ -145,6 +151,16 @@ impl Burst {
                 }
             }
             Err(refusal) => self.refuse(&refusal),
+        }
+    }
+
+    fn check_delays(&mut self, broker: &Broker) {
+        self.has_delays = false;
+        for (mut request, reply) in std::mem::take(&mut self.messages) {
+            match broker.publishing().check_delays(&mut request, &reply) {
+                Ok(()) => self.messages.push((request, reply)),
+                Err(refusal) => reply.answer(Err(refusal)),
+            }
         }
     }
 

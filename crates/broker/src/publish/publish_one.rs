@@ -54,7 +54,8 @@ impl PublishCalls<'_> {
         {
             return reply.answer(Err(refusal));
         }
-        let (owner, request) = (request.owner().cloned(), with_owner(request));
+        let owner = request.owner().cloned();
+        let mut request = with_owner(request);
         let target = match self.awaited_target(&request.stream, request.partition).await {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),
@@ -67,6 +68,10 @@ impl PublishCalls<'_> {
             Some(acks) => acks.beside(reply, target.partition.route()),
             None => reply,
         };
+        // The burst would refuse it only after other streams on the subject have got it.
+        if let Err(refusal) = self.check_delays(&mut request, &reply) {
+            return reply.answer(Err(refusal));
+        }
         let mut checker = SchemaChecker::of(self.broker, &target.stream, owner.as_ref());
         let checked = match SchemaChecker::check(checker.as_mut(), request, None).await {
             Ok(checked) => checked,

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use liftbridge_commitlog::kafka_time;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::Isolation;
+use liftbridge_partition::{Clock, Isolation};
 use liftbridge_queues::{Dispatcher, Millis, QueueError, Receipt, State, StreamPartition, WorkerId};
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::Offset;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -27,6 +27,7 @@ pub(crate) struct ActiveQueue {
     pub(crate) id: u64,
     inner: Mutex<QueueInner>,
     memory: Arc<QueueMemory>,
+    clock: Arc<dyn Clock>,
     /// Its start by both clocks. Locks must not end because the wall clock jumps.
     began_at: Millis,
     began: Instant,
@@ -90,9 +91,9 @@ pub(crate) struct Trouble {
 }
 
 impl ActiveQueue {
-    pub(crate) fn new(queue: Arc<Queue>, memory: Arc<QueueMemory>, now: Timestamp) -> Self {
+    pub(crate) fn new(queue: Arc<Queue>, memory: Arc<QueueMemory>, clock: Arc<dyn Clock>) -> Self {
         let id = queue.id;
-        let began_at = kafka_time(now);
+        let began_at = kafka_time(clock.now());
         let began = Instant::now();
         let inner = QueueInner {
             dispatcher: Dispatcher::new(queue.settings().clone(), began_at),
@@ -111,6 +112,7 @@ impl ActiveQueue {
             id,
             inner: Mutex::new(inner),
             memory,
+            clock,
             began_at,
             began,
             timer_moved: Notify::new(),
@@ -130,6 +132,7 @@ impl ActiveQueue {
         let inner = &mut *self.inner.lock();
         let deadline = inner.dispatcher.deadline().unwrap_or(Millis::MAX);
         self.count_memory(inner);
+        inner.dispatcher.set_wall_time(kafka_time(self.clock.now()));
         inner.dispatcher.advance_time(self.now());
         let result = change(inner);
         self.count_memory(inner);
@@ -149,7 +152,8 @@ impl ActiveQueue {
         let owner = inner.queue.creator.as_ref();
         let bytes = inner.dispatcher.bytes();
         self.memory.resize(owner, std::mem::replace(&mut inner.counted_bytes, bytes), bytes);
-        inner.dispatcher.set_free_bytes(if inner.is_store_full { 0 } else { self.memory.room(owner) });
+        let room = self.memory.room(owner, inner.dispatcher.pending_bytes(), inner.dispatcher.deferred_bytes());
+        inner.dispatcher.set_free_bytes(if inner.is_store_full { 0 } else { room });
     }
 
     /// Waits until `look` has a result, which a write or a reconciliation brings. `None` if that takes until
@@ -246,6 +250,26 @@ impl QueueInner {
         for (stream_partition, WatchedReader { reader, .. }) in &self.readers {
             self.dispatcher.set_readable_end(*stream_partition, reader.replica.readable_end(self.isolation()));
         }
+    }
+
+    /// Gives up the waiting messages that retention or a truncation has removed.
+    pub(crate) fn drop_removed(&mut self) {
+        for (stream_partition, WatchedReader { reader, .. }) in &self.readers {
+            if reader.may_deliver() {
+                self.dispatcher.drop_removed(*stream_partition, reader.log_start());
+            }
+        }
+    }
+
+    /// See [`Dispatcher::hand_over`].
+    pub(crate) fn hand_over(&mut self, is_wanted: impl Fn(&PartitionReader) -> bool) -> Vec<Receipt> {
+        let wanted = self.readers.values().filter(|watched| is_wanted(&watched.reader));
+        wanted.filter_map(|watched| self.dispatcher.hand_over(watched.reader.stream_partition)).collect()
+    }
+
+    /// Whether the verdicts for a partition are applied here.
+    pub(crate) fn serves(&self, stream_partition: StreamPartition) -> bool {
+        self.reader(stream_partition).is_some_and(|reader| reader.is_still_leader())
     }
 
     /// The partition, if it is loaded.

@@ -10,6 +10,8 @@ use liftbridge_partition::{
 };
 use liftbridge_queues::{ReadBuffer, StreamPartition};
 use liftbridge_types::{LeaderEpoch, Offset};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::streams::{LocalPartition, Purpose};
 
@@ -29,6 +31,8 @@ pub(crate) struct PartitionReader {
     pub(crate) epoch: LeaderEpoch,
     /// The id of the queue.
     queue: u64,
+    /// The one turn of [`Self::watch_download`].
+    watch_turn: Arc<Semaphore>,
 }
 
 /// Messages cannot be read now. That never makes them done.
@@ -70,7 +74,14 @@ impl PartitionReader {
         let epoch = partition.leadership_here()?;
         let replica = Arc::clone(partition.leading_replica()?);
         replica.published_state().count_group_reader(true);
-        Some(Self { stream_partition, partition: Arc::clone(partition), replica, epoch, queue })
+        Some(Self {
+            stream_partition,
+            partition: Arc::clone(partition),
+            replica,
+            epoch,
+            queue,
+            watch_turn: Arc::new(Semaphore::new(1)),
+        })
     }
 
     pub(crate) fn is_still_leader(&self) -> bool {
@@ -105,12 +116,27 @@ impl PartitionReader {
     /// Returns at least one batch, and waits for the archive at most once.
     async fn read_batches(&self, mut request: WaitingRead<'_>) -> Result<ReadBatches, Unreadable> {
         loop {
-            match self.replica.read_or_wait(request, ()).await? {
+            let outcome = self.replica.read_or_wait(request, ()).await;
+            if matches!(outcome, Ok(ReadOutcome::Waited) | Err(ReadFailure::Archive(_))) {
+                self.watch_download(request.start, request.client);
+            }
+            match outcome? {
                 ReadOutcome::Ready(read, ()) if !read.batches.is_empty() => return Ok(read),
                 ReadOutcome::Waited if !request.archive_timeout.is_zero() => request.archive_timeout = Duration::ZERO,
                 ReadOutcome::Ready(..) | ReadOutcome::Waited => return Err(Unreadable::TRANSIENT),
             }
         }
+    }
+
+    /// Only a reader that waits for a download sees it fail, and notes the outage. Workers do not wait, because other
+    /// partitions may have messages for them. So a task waits in their place.
+    fn watch_download(&self, offset: Offset, client: ReadClient) {
+        let Ok(turn) = Arc::clone(&self.watch_turn).try_acquire_owned() else { return };
+        let replica = Arc::clone(&self.replica);
+        tokio::spawn(async move {
+            let _ = timeout(ARCHIVE_TIMEOUT, replica.wait_for_block(offset, client)).await;
+            drop(turn);
+        });
     }
 
     /// The message at an offset. `None` if the log has none there. `buffer` keeps the last read for the next offset.

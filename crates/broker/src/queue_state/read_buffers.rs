@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::BatchError;
+use liftbridge_commitlog::{Batch, BatchError};
 use liftbridge_partition::{Isolation, ReadBatches};
 use liftbridge_queues::{
-    BatchSlice, DeliveredOffsets, Delivery, Offer, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
+    DeliveredOffsets, Delivery, LogSlice, Offer, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
 };
 use liftbridge_types::Offset;
 use tokio::time::Instant;
@@ -25,6 +25,8 @@ const SHORT_BUFFER_TTL: Duration = Duration::from_millis(50);
 /// A read has this much for each wanted message, up to the limit.
 const MESSAGE_READ_BYTES: usize = 4096;
 const READ_BYTES_MAX: usize = 1024 * 1024;
+/// Batches that the dispatcher only looks at are not cut, and their reads are of a middle size.
+const LOOK_LIMITS: TakeLimits = TakeLimits { count: 64, bytes: usize::MAX, takes_whole_batches: true };
 
 #[derive(Debug)]
 pub(super) struct BufferSlot {
@@ -49,6 +51,18 @@ pub(crate) enum ByteLimit {
     Soft,
     /// A batch that is too large is left for the next request.
     Hard,
+}
+
+/// What an offer is read for.
+#[derive(Clone, Copy)]
+enum Goal {
+    Deliver {
+        worker: WorkerId,
+        want: TakeLimits,
+        byte_limit: ByteLimit,
+    },
+    /// The dispatcher needs due times or keys.
+    Look,
 }
 
 /// The next step of a worker's request.
@@ -84,13 +98,29 @@ impl QueueInner {
         self.drop_expired_buffers();
         let buffered = Vec::from_iter(self.buffers.iter().filter(|slot| slot.is_new).map(|it| it.stream_partition));
         let Some(offer) = self.dispatcher.offer(worker, &buffered) else { return TakeStep::Nothing };
+        if offer.count_max == 0 {
+            return self.step_with(offer, Goal::Look);
+        }
+        let takes_whole_batches = want.takes_whole_batches && offer.is_new();
+        let want = TakeLimits { count: want.count.min(offer.count_max), takes_whole_batches, ..want };
+        self.step_with(offer, Goal::Deliver { worker, want, byte_limit })
+    }
+
+    /// The same without a worker: it passes delayed messages at the head of a backlog.
+    pub(crate) fn look(&mut self, stream_partition: StreamPartition) -> TakeStep {
+        self.drop_expired_buffers();
+        let Some(offer) = self.dispatcher.offer_to_look(stream_partition) else { return TakeStep::Nothing };
+        self.step_with(offer, Goal::Look)
+    }
+
+    fn step_with(&mut self, offer: Offer, goal: Goal) -> TakeStep {
         let Some(reader) =
             self.readers.get(&offer.stream_partition).map(|it| Arc::clone(&it.reader)).filter(|it| it.may_deliver())
         else {
             return self.postpone(&offer, Unreadable::TRANSIENT);
         };
         let start = offer.offsets.start;
-        let is_new = offer.is_new;
+        let is_new = offer.is_new();
 
         // A buffer may still have what an operator has just removed.
         if reader.log_start() > start {
@@ -106,7 +136,7 @@ impl QueueInner {
         if let Some(position) =
             self.buffers.iter().position(|slot| slot.stream_partition == offer.stream_partition && answers(slot))
         {
-            let taken = self.take_from(position, worker, &offer, want, byte_limit);
+            let taken = self.take_from(position, &offer, goal);
             return taken.unwrap_or_else(|error| self.postpone(&offer, error));
         }
 
@@ -121,7 +151,8 @@ impl QueueInner {
         }
 
         self.buffers.push(BufferSlot { stream_partition: offer.stream_partition, start, is_new, content: None });
-        let count = usize::try_from(want.count.min(offer.count_max)).unwrap_or(usize::MAX);
+        let want = if let Goal::Deliver { want, .. } = goal { want } else { LOOK_LIMITS };
+        let count = usize::try_from(want.count).unwrap_or(usize::MAX);
         let bytes_max = count.saturating_mul(MESSAGE_READ_BYTES).clamp(RETRY_READ_BYTES, READ_BYTES_MAX);
         TakeStep::Read(Read {
             reader,
@@ -132,14 +163,7 @@ impl QueueInner {
         })
     }
 
-    fn take_from(
-        &mut self,
-        position: usize,
-        worker: WorkerId,
-        offer: &Offer,
-        want: TakeLimits,
-        byte_limit: ByteLimit,
-    ) -> Result<TakeStep, Unreadable> {
+    fn take_from(&mut self, position: usize, offer: &Offer, goal: Goal) -> Result<TakeStep, Unreadable> {
         let buffer = match &mut self.buffers[position].content {
             None => return Ok(TakeStep::Reading),
             Some(BufferContent { buffer: Ok(buffer), .. }) => buffer,
@@ -149,34 +173,32 @@ impl QueueInner {
                 return Err(error);
             }
         };
-        let takes_whole_batches = want.takes_whole_batches && offer.is_new;
-        let want = TakeLimits { count: want.count.min(offer.count_max), takes_whole_batches, ..want };
-        let cut_to = match byte_limit {
-            ByteLimit::Soft => want,
-            ByteLimit::Hard => TakeLimits { bytes: usize::MAX, ..want },
+        let cut_to = match goal {
+            Goal::Deliver { want, byte_limit: ByteLimit::Soft, .. } => want,
+            Goal::Deliver { want, byte_limit: ByteLimit::Hard, .. } => TakeLimits { bytes: usize::MAX, ..want },
+            Goal::Look => LOOK_LIMITS,
         };
-        let batch_slice = buffer.batch_slice(offer.offsets.start, cut_to)?.ok_or(Unreadable::TRANSIENT)?;
-        if byte_limit == ByteLimit::Hard
-            && batch_slice.batch.unpacked_bytes().max(batch_slice.batch.bytes().len()) > want.bytes
+        let batch = buffer.batch_slice(offer.offsets.start, cut_to)?.ok_or(Unreadable::TRANSIENT)?;
+        if let Goal::Deliver { want, byte_limit: ByteLimit::Hard, .. } = goal
+            && batch.unpacked_bytes().max(batch.bytes().len()) > want.bytes
         {
             return Ok(TakeStep::Full);
         }
 
-        let limit = if takes_whole_batches { u64::MAX } else { want.count };
-        let delivered = self.dispatcher.deliver(
-            worker,
-            offer,
-            &batch_slice.present,
-            batch_slice.batch.header().end_offset(),
-            limit,
-        );
-        if offer.is_new
+        let slice = LogSlice::of(&batch, self.dispatcher.detail_for(offer))?;
+        let Goal::Deliver { worker, want, .. } = goal else {
+            self.dispatcher.look(offer, &slice);
+            return Ok(TakeStep::Again);
+        };
+        let limit = if want.takes_whole_batches { u64::MAX } else { want.count };
+        let delivered = self.dispatcher.deliver(worker, offer, &slice, limit);
+        if offer.is_new()
             && self.dispatcher.head(offer.stream_partition).is_none_or(|head| !buffer.covers(head.next_offset))
         {
             self.buffers.remove(position);
         }
         let Some(delivered) = delivered else { return Ok(TakeStep::Again) };
-        Ok(delivery(offer.stream_partition, &batch_slice, delivered)?.map_or(TakeStep::Again, TakeStep::Delivered))
+        Ok(delivery(offer.stream_partition, &batch, delivered)?.map_or(TakeStep::Again, TakeStep::Delivered))
     }
 
     fn postpone(&mut self, offer: &Offer, Unreadable { pause, trouble }: Unreadable) -> TakeStep {
@@ -192,20 +214,19 @@ impl QueueInner {
 
 fn delivery(
     stream_partition: StreamPartition,
-    batch_slice: &BatchSlice,
+    batch: &Batch,
     delivered: DeliveredOffsets,
 ) -> Result<Option<Delivery>, BatchError> {
     let DeliveredOffsets { offsets, tries, serial, is_suspect } = delivered;
-    let Some((first, last)) = offsets.first().zip(offsets.last()) else { return Ok(None) };
-    let batch = batch_slice.batch.part(&(first.start..last.end))?;
+    let batch = batch.parts(&offsets)?;
     Ok(batch.map(|batch| Delivery { stream_partition, batch, offsets, tries, serial, is_suspect }))
 }
 
 impl Read {
     /// Fills the buffer, and wakes the workers that wait for a read. It uses the memory for reads of `owner`.
     pub(crate) async fn run(self, queue: Arc<ActiveQueue>, owner: Option<Owner>) {
-        let Self { reader, offer: Offer { stream_partition, offsets, is_new, .. }, bytes_max, isolation, is_local } =
-            self;
+        let is_new = self.offer.is_new();
+        let Self { reader, offer: Offer { stream_partition, offsets, .. }, bytes_max, isolation, is_local } = self;
         let mut read = reader.read(offsets.start, is_new, bytes_max, owner.as_ref(), isolation).await;
         for batch in read.iter_mut().flat_map(|read| &mut read.batches).filter(|it| is_local && it.is_merged()) {
             *batch = batch.emptied();

@@ -203,6 +203,7 @@ fn dead_letter(
     let time = record.time;
     let letter = DeadLetter {
         queue: queue.name.to_string(),
+        queue_created_at: queue.created_at(),
         origin: Origin { stream: reader.partition.route().stream.to_string(), stream_id, partition, offset, time },
         tries: *tries,
         reason: final_failure.reason,

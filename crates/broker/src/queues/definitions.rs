@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_coordinator::SharedTable;
-use liftbridge_metadata_raft::{Command, Queue, QueuedStream, Rejection, ReplicaCount};
+use liftbridge_metadata_raft::{Command, DELAYS_LEVEL, Queue, QueuedStream, Rejection};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
 use liftbridge_types::{
-    GroupId, Offset, QueueSettings, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs,
+    GroupId, Offset, QueueOrder, QueueSettings, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy,
+    TopicConfigs,
 };
 
+use super::replaying::{LetterEnds, Redelivered};
 use super::targets::{own_dead_letter_stream, targets_of};
 use crate::broker::QueueCalls;
 use crate::errors::{CreateStreamError, NotAgreed};
-use crate::requests::{CreateStream, ReplicationFactor};
+use crate::requests::CreateStream;
 use crate::streams::QUEUES;
 
 pub(super) const QUEUE_NAMES: SharedTable = SharedTable {
@@ -27,6 +29,8 @@ pub(super) const QUEUE_NAMES: SharedTable = SharedTable {
     remedy: "delete queues that are not used with `queues delete`",
 };
 
+/// Servers below [`DELAYS_LEVEL`] refuse these names, so they are stored only with another value than the default.
+const NEWER_SETTINGS: [&str; 2] = ["order", "paused"];
 /// The most streams of a queue.
 const STREAMS_MAX: usize = 100;
 /// How long the streams that a queue makes keep their messages, and for how long they recognise a repeated copy.
@@ -155,6 +159,8 @@ impl QueueCalls<'_> {
             after.is_share_group = true;
         }
         change_settings(&mut after, request)?;
+        // The commit checks this too, but a refused request must make no stream.
+        self.check_level_of_settings(after.settings())?;
         self.change_streams(&mut after, &request.streams).await?;
         let mut plan = QueuePlan { before, targets: targets_of(&after), after, missing: Vec::new() };
         if plan.after.streams.is_empty() && request.mode == PutQueueMode::New {
@@ -177,9 +183,21 @@ impl QueueCalls<'_> {
         if plan.copies_more() {
             for target in &plan.targets {
                 self.check_target(&plan.after, target).map_err(QueueError::Invalid)?;
+                self.check_no_new_cycle(plan.before.as_deref(), &plan.after, target).map_err(QueueError::Invalid)?;
             }
         }
         Ok(())
+    }
+
+    fn check_level_of_settings(self, settings: &QueueSettings) -> Result<(), QueueError> {
+        let feature = if settings.order != QueueOrder::None {
+            "`order`"
+        } else if settings.is_paused {
+            "`paused`"
+        } else {
+            return Ok(());
+        };
+        self.broker.check_level(DELAYS_LEVEL).map_err(|error| invalid(format_args!("{feature} cannot be set: {error}")))
     }
 
     async fn change_streams(self, queue: &mut Queue, change: &StreamsChange) -> Result<(), QueueError> {
@@ -221,15 +239,11 @@ impl QueueCalls<'_> {
         if queue.streams.len() > STREAMS_MAX + usize::from(reports.is_some()) { Err(too_many()) } else { Ok(()) }
     }
 
-    /// Adds the queue's own streams that do not exist. They have the replicas of its first stream.
+    /// Adds the queue's own streams that do not exist.
     fn plan_streams(self, plan: &mut QueuePlan) -> Result<(), QueueError> {
-        let mut names = plan.after.streams.keys().map(StreamName::as_str);
-        let is_encrypted =
-            names.clone().filter_map(|it| self.node.replicas.streams.get(it)).any(|it| it.settings.encryption);
-        let replication_factor = match names.find_map(|name| self.broker.agreed(name)).map(|stream| stream.replicas) {
-            Some(ReplicaCount::Exactly(count)) => ReplicationFactor::Count(count),
-            _ => ReplicationFactor::Max,
-        };
+        let names = plan.after.streams.keys().map(StreamName::as_str);
+        let is_encrypted = names.filter_map(|it| self.node.replicas.streams.get(it)).any(|it| it.settings.encryption);
+        let replication_factor = self.replication_factor_for(&plan.after);
         let reports = plan.after.settings().reports.then(|| failed_stream(plan.after.name.as_str()));
         for text in plan.targets.iter().chain(&reports) {
             let name = stream_name(text)?;
@@ -307,10 +321,28 @@ impl QueueCalls<'_> {
             added.starts.truncate(added.starts.iter().rposition(|it| *it > Offset::ZERO).map_or(0, |last| last + 1));
             added.stream_id = stream.id;
         }
-        self.commit(queue).await
+        if queue.id == 0 {
+            queue.set_created_at(Some(self.node.replicas.clock.now()));
+            return self.commit(queue).await;
+        }
+
+        // The queue may have had an added stream before, and have letters from it.
+        let mut starts = BTreeMap::new();
+        for input in self.partitions_of(&queue) {
+            if input.id.generation == 0 {
+                starts.insert(input.id.stream_partition, input.start);
+            }
+        }
+        let ends = if starts.is_empty() { LetterEnds::default() } else { self.letter_ends(&queue).await };
+        let committed = self.commit(queue).await?;
+        if let Some(queue) = &committed {
+            self.supersede_letters(queue, ends, Redelivered::From(starts)).await;
+        }
+        Ok(committed)
     }
 
     pub(crate) async fn commit(self, mut queue: Queue) -> Result<Option<Arc<Queue>>, QueueError> {
+        self.check_level_of_settings(queue.settings())?;
         // A server of an earlier release would lose the owner, and then have another state than the others.
         if !self.checks_owners() {
             queue.assigned_owner = None;
@@ -370,13 +402,25 @@ fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueErr
         let mut settings = queue.settings().clone();
         settings.set(name, text)?;
         let stored = settings.texts().into_iter().find(|(setting, _)| setting == name);
-        texts.insert(name.clone(), stored.map_or_else(|| text.clone(), |(_, text)| text));
+        match stored {
+            Some((_, printed)) => texts.insert(name.clone(), printed),
+            None if NEWER_SETTINGS.contains(&name.as_str()) => texts.remove(name),
+            None => texts.insert(name.clone(), text.clone()),
+        };
     }
+    // It is among the texts, but no request may change it.
+    let created_at = queue.created_at();
     queue.set_texts(texts)?;
+    queue.set_created_at(created_at);
 
     let settings = queue.settings();
     if settings.reports != had_reports && request.mode != PutQueueMode::New {
         return Err(invalid("`reports` cannot be changed"));
+    }
+    if settings.reports && settings.order != QueueOrder::None {
+        return Err(invalid(
+            "a queue with `reports` cannot have an `order`: its subscribers read the streams themselves",
+        ));
     }
     // A replay in such a queue copies the letter itself to the retry stream, so the letter must have the message.
     if settings.reports && !settings.dead_letter_body {

@@ -1,20 +1,20 @@
 //! The task of a queue at a leader. It loads the partitions that this server leads, ends locks and delays, writes the
 //! states, and copies failed messages. It ends when the queue has been idle for a while.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::Queue;
-use liftbridge_queues::{Head, QueueError, State, StoreAction, StreamPartition, WriteOutcome};
-use liftbridge_types::Offset;
+use liftbridge_metadata_raft::{DELAYS_LEVEL, Queue};
+use liftbridge_queues::{Head, QueueError, State, StateFormat, StoreAction, StreamPartition, WriteOutcome};
+use liftbridge_types::{Offset, StreamId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::InputPartition;
 use crate::broker::{Broker, QueueCalls};
 use crate::queue_state::{ActiveQueue, PartitionReader, QueueInner, QueueTask};
-use crate::streams::Inflow;
+use crate::streams::{Inflow, QUEUES};
 
 /// How long a queue stays loaded without workers and work. A worker without a connection asks again within that time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,8 +41,8 @@ impl QueueCalls<'_> {
         let mut all = self.node.queues.all.lock();
         let active = all.entry(queue.id).or_insert_with(|| {
             let memory = Arc::clone(&self.node.queues.memory);
-            let now = self.node.replicas.clock.now();
-            let active = Arc::new(ActiveQueue::new(Arc::clone(queue), memory, now));
+            let clock = Arc::clone(&self.node.replicas.clock);
+            let active = Arc::new(ActiveQueue::new(Arc::clone(queue), memory, clock));
             tokio::spawn(run(self.broker.clone(), Arc::clone(&active)));
             active
         });
@@ -58,7 +58,12 @@ impl QueueCalls<'_> {
 
     /// Returns when the queue has been idle for long enough. Then no request finds it any more.
     async fn run_timers(self, active: &ActiveQueue) -> QueueError {
-        let is_idle = |inner: &mut QueueInner| inner.dispatcher.is_idle() && inner.used_at.elapsed() >= IDLE_TIMEOUT;
+        // The tickets are saved first, because a worker without a connection may still send a late ack.
+        let is_idle = |inner: &mut QueueInner| {
+            inner.dispatcher.is_idle()
+                && inner.used_at.elapsed() >= IDLE_TIMEOUT
+                && inner.hand_over(|_| true).is_empty()
+        };
         loop {
             let (deadline, seems_idle) = active.change(|inner| {
                 inner.drop_expired_buffers();
@@ -138,8 +143,14 @@ impl QueueCalls<'_> {
     async fn reconcile_partitions(self, active: &Arc<ActiveQueue>, queue: &Arc<Queue>) -> Result<(), QueueError> {
         let here = self.partitions_of(queue).into_iter().filter(|input| input.partition.leadership_here().is_some());
         let here = BTreeMap::from_iter(here.map(|input| (input.id.stream_partition, input)));
+        let format =
+            if self.broker.check_level(DELAYS_LEVEL).is_ok() { StateFormat::Level17 } else { StateFormat::Level13 };
+        let confidential = self.confidential_streams(queue);
         let loaded = active.change(|inner| {
             inner.follow(queue);
+            inner.dispatcher.set_format(format);
+            inner.dispatcher.set_confidential_streams(confidential);
+            inner.drop_removed();
             unload_outdated(inner, &here)
         });
 
@@ -158,6 +169,15 @@ impl QueueCalls<'_> {
             }
         }
         if claims.is_empty() { result } else { self.load(active, readers, claims).await.and(result) }
+    }
+
+    /// The streams of a queue that are encrypted while `__queues` is not.
+    fn confidential_streams(self, queue: &Queue) -> BTreeSet<StreamId> {
+        let encrypted = |name| self.node.replicas.streams.get(name).filter(|stream| stream.settings.encryption);
+        if encrypted(QUEUES.name).is_some() {
+            return BTreeSet::new();
+        }
+        queue.streams.keys().filter_map(|name| encrypted(name.as_str())).map(|stream| stream.id).collect()
     }
 
     /// A partition that can be read. Resumes one that has paused itself.
@@ -242,8 +262,12 @@ fn unload_outdated(
     for stream_partition in inner.stream_partitions() {
         let wanted_id = led_here.get(&stream_partition).map(|input| input.id);
         let is_wanted = inner.dispatcher.head(stream_partition).is_some_and(|head| Some(head.id) == wanted_id);
-        let is_leader = inner.reader(stream_partition).is_some_and(|reader| reader.is_still_leader());
-        // The store takes the last acks until the next leader has loaded the state. That saves their redelivery.
+        let is_leader = inner.serves(stream_partition);
+        if !is_leader {
+            inner.dispatcher.hand_over(stream_partition);
+        }
+        // The store takes the last acks and locks until the next leader has loaded the state. That saves their
+        // redelivery.
         let has_last_write =
             inner.dispatcher.receipt(stream_partition).is_some() && !inner.troubles.contains_key(&QueueTask::Writing);
         if (is_wanted && is_leader) || has_last_write {

@@ -1,30 +1,31 @@
-//! Lists the dead letters of a queue, and replays them. A replay redelivers the originals in this queue only, so other
-//! queues and subscribers see nothing. Each call reads a bounded part of the dead letter stream.
+//! Lists, replays and discards the dead letters of a queue. A replay redelivers the originals in this queue only, so
+//! other queues and subscribers see nothing. Each call reads a bounded part of the dead letter stream.
+
+mod scanning;
+mod superseding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::{Isolation, PartitionRoute, StartPosition};
+use liftbridge_partition::PartitionRoute;
 use liftbridge_queues::{
-    DeadLetter, Head, OriginalMessage, PartitionChange, QueueError, Reason, ReplayState, RetryHeaders, State, StateId,
-    StoreAction, StreamPartition, copy_for_replay, retry_stream,
+    DeadLetter, OriginalMessage, PartitionChange, QueueError, Reason, RetryHeaders, StreamPartition, copy_for_replay,
+    retry_stream,
 };
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
+use liftbridge_types::{Offset, PartitionId, Timestamp};
+use thiserror::Error;
 
+use self::scanning::ScanPurpose;
+pub(super) use self::superseding::{LetterEnds, Redelivered};
 use super::named_streams;
 use super::owners::OnBehalf;
 use super::targets::{CopyError, Destination, PendingCopy, SchemaValidation};
 use crate::access_follower::Principal;
 use crate::broker::QueueCalls;
-use crate::requests::{Fetch, FetchGoal, Fetched};
-use crate::streams::{LocalPartition, LocalStream};
-
-/// How long a call waits for letters that are on their way from the archive.
-const ARCHIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Read a part of the dead letters of a queue.
 #[derive(Clone, Debug)]
@@ -42,8 +43,88 @@ pub struct ReadDeadLetters {
 pub struct Replay {
     /// The letters.
     pub letters: ReadDeadLetters,
-    /// Whether a letter whose original is gone is published to the original's stream, for all readers.
-    pub publishes: bool,
+    /// What becomes of a letter whose original is gone.
+    pub if_gone: IfGone,
+}
+
+/// What a replay does with a letter whose original is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfGone {
+    /// The letter keeps waiting.
+    Keep,
+    /// It is published to the original's stream, for all readers, unless it could replace a newer value of its key.
+    Publish,
+    /// It is published even then.
+    Overwrite,
+}
+
+/// Mark dead letters as handled without a replay. They stay in their stream.
+#[derive(Clone, Debug)]
+pub struct Discard(pub ReadDeadLetters);
+
+/// Why a letter was not replayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum ReplayObstacle {
+    /// It needs [`IfGone::Publish`].
+    #[error("its stream no longer has the original: a replay with `--publish` sends it to all readers again")]
+    OriginalGone,
+    /// It needs [`IfGone::Overwrite`].
+    #[error(
+        "its stream is compacted and may have a newer value of its key: a replay with `--overwrite` replaces that value"
+    )]
+    NewerValue,
+    /// It was made without `dead-letter-body`.
+    #[error("its stream no longer has the original, and the letter has no copy: it can only be discarded")]
+    NoBody,
+    /// Its stream was deleted, or taken out of the queue.
+    #[error("its stream is deleted or is no stream of the queue: add that stream, or discard the letter")]
+    NoStream,
+    /// The check of the stream refuses it.
+    #[error("it does not fit the schema of its stream: change the schema, or discard the letter")]
+    SchemaMismatch,
+    /// Its reason is `report`.
+    #[error("it is a wrong report, and has no message to retry: it can only be discarded")]
+    WrongReport,
+}
+
+/// Equal for all letters about one message. It has no id of a stream, because a restore changes those.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MessageIdentity {
+    stream: String,
+    partition: PartitionId,
+    original: OriginalMessage,
+}
+
+impl MessageIdentity {
+    fn of(stored: &StoredDeadLetter) -> Self {
+        let origin = &stored.letter.origin;
+        let original = OriginalMessage { offset: origin.offset, time: origin.time };
+        Self { stream: origin.stream.clone(), partition: origin.partition, original }
+    }
+}
+
+/// Why the original of a letter is not redelivered.
+enum NotRedelivered {
+    Gone,
+    Failed(QueueError),
+}
+
+/// What a replay does with one letter.
+enum ReplayStep {
+    Redelivered,
+    Retried(PendingCopy),
+    Published(PendingCopy),
+    Kept(ReplayObstacle),
+}
+
+impl ReplayStep {
+    /// A letter that does not fit a schema keeps waiting, and must not hold up the others.
+    fn after_refusal(error: CopyError) -> Result<Self, QueueError> {
+        match error {
+            CopyError::SchemaMismatch(_) => Ok(Self::Kept(ReplayObstacle::SchemaMismatch)),
+            CopyError::Refused(reason) => Err(QueueError::Unavailable(reason)),
+        }
+    }
 }
 
 /// Which dead letters count. `None` = any.
@@ -57,7 +138,7 @@ pub struct DeadLetterFilter {
     pub partition: Option<i32>,
     /// Their offset there.
     pub offset: Option<Offset>,
-    /// Whether those count that were replayed before.
+    /// Whether those count that no longer wait: see [`StoredDeadLetter::is_replayed`].
     pub with_replayed: bool,
 }
 
@@ -82,38 +163,25 @@ pub struct StoredDeadLetter {
     pub record: Record,
     /// What its headers say.
     pub letter: DeadLetter,
-    /// Whether it was replayed before.
+    /// Whether it no longer waits: it was replayed, discarded or superseded, or an earlier queue of this name made it.
     pub is_replayed: bool,
+    /// After a replay: why it was left.
+    pub obstacle: Option<ReplayObstacle>,
 }
 
 /// The result of one call.
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetters {
-    /// The letters that count. After a replay: those whose original is gone, and that were not published.
+    /// The letters that count. After a replay: those with an obstacle. After a discard: none.
     pub letters: Vec<StoredDeadLetter>,
     /// How many the queue will redeliver.
     pub replayed_count: u64,
     /// How many were published again.
     pub published_count: u64,
+    /// How many were discarded.
+    pub discarded_count: u64,
     /// `None` at the end.
     pub next: Option<DeadLetterCursor>,
-}
-
-/// Why dead letters are read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ScanPurpose {
-    List,
-    /// It claims the state of replays, so that an earlier replay that still runs cannot overwrite it.
-    Replay,
-}
-
-/// One read of the dead letter stream.
-struct Scan {
-    replays: ReplayState,
-    span: std::ops::Range<Offset>,
-    /// The letters of the queue in `span` that wait for a replay, whether they count or not.
-    waiting: BTreeSet<Offset>,
-    found: DeadLetters,
 }
 
 impl QueueCalls<'_> {
@@ -135,69 +203,120 @@ impl QueueCalls<'_> {
         client: Box<dyn Principal>,
     ) -> Result<DeadLetters, QueueError> {
         let on_behalf = OnBehalf(Some(client));
-        let Replay { letters: request, publishes } = request.into_request();
-        let Scan { mut replays, span, mut waiting, mut found } = self.scan(&request, ScanPurpose::Replay).await?;
-        let queue = &*request.queue;
-        let letters = std::mem::take(&mut found.letters);
-        let gone = if queue.settings().reports {
-            self.retry(&on_behalf, queue, &letters).await?
-        } else {
-            self.redeliver(queue, &letters).await?
-        };
+        let Replay { letters: request, if_gone } = request.into_request();
+        let queue = &request.queue;
+        let mut scan = self.scan(&request, ScanPurpose::Mark).await?;
+        let letters = std::mem::take(&mut scan.found.letters);
+        if letters.is_empty() {
+            return self.save_marks(queue, scan).await;
+        }
+        let ends = self.letter_ends(queue).await;
+        // A queue with reports needs no originals.
+        let mut left = if queue.settings().reports { BTreeMap::new() } else { self.redeliver(queue, &letters).await };
+        // The other letters are marked in spite of a failure. Otherwise each repeated call would run their jobs again.
+        let mut failure = None;
 
-        // A queue with reports needs no originals, so it leaves a letter for other reasons than a lost one.
-        let publishes = publishes && !queue.settings().reports;
-        let mut copies = Vec::new();
+        let mut replayed = BTreeSet::new();
+        let mut copies = BTreeMap::new();
         for letter in letters {
             let offset = letter.record.offset;
-            if !gone.contains(&offset) {
-                found.replayed_count += 1;
-                waiting.remove(&offset);
-            } else if publishes && let Some(copy) = self.republish(&on_behalf, queue, &letter).await? {
-                copies.push(copy);
-                found.published_count += 1;
-                waiting.remove(&offset);
-            } else {
-                found.letters.push(letter);
+            let message = MessageIdentity::of(&letter);
+            if replayed.contains(&message) {
+                scan.waiting.remove(&offset);
+                continue;
             }
+            let step = match left.remove(&offset) {
+                None if !queue.settings().reports => Ok(ReplayStep::Redelivered),
+                _ if failure.is_some() => continue,
+                None => self.retry(&on_behalf, queue, &letter).await,
+                Some(NotRedelivered::Gone) => self.republish(&on_behalf, queue, &letter, if_gone).await,
+                Some(NotRedelivered::Failed(error)) => Err(error),
+            };
+            match step {
+                Err(error) => {
+                    failure = Some(error);
+                    continue;
+                }
+                Ok(ReplayStep::Redelivered) => scan.found.replayed_count += 1,
+                Ok(ReplayStep::Retried(copy)) => {
+                    copies.insert(offset, copy);
+                    scan.found.replayed_count += 1;
+                }
+                Ok(ReplayStep::Published(copy)) => {
+                    copies.insert(offset, copy);
+                    scan.found.published_count += 1;
+                }
+                Ok(ReplayStep::Kept(obstacle)) => {
+                    scan.found.letters.push(StoredDeadLetter { obstacle: Some(obstacle), ..letter });
+                    continue;
+                }
+            }
+            scan.waiting.remove(&offset);
+            replayed.insert(message);
         }
 
-        // The letters are marked as replayed last. After a failure before that they still wait, and none is lost.
-        try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
-        replays.set_waiting(&span, &waiting);
-        let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
-        if saved.states.is_empty() {
-            Err(QueueError::unavailable("another replay of the queue is running"))
-        } else {
-            Ok(found)
+        let failure = failure.or(wait_for_copies(copies, &mut scan.waiting).await.err());
+        let found = self.save_marks(queue, scan).await?;
+        failure.map_or(Ok(()), Err)?;
+        if !replayed.is_empty() {
+            let goes_on = found.next.is_some_and(|next| next.partition == request.from.partition);
+            let messages =
+                if goes_on { Redelivered::ByPartOfReplay(replayed) } else { Redelivered::ByReplay(replayed) };
+            self.supersede_letters(queue, ends, messages).await;
         }
+        Ok(found)
     }
 
-    /// Publishes the message in a letter to the stream of its original. `None` if this letter cannot be published.
+    /// Discards dead letters. A call that fails can be repeated.
+    ///
+    /// # Errors
+    /// As for [`Self::dead_letters`].
+    pub async fn discard(self, request: Authorized<Discard>) -> Result<DeadLetters, QueueError> {
+        let Discard(request) = request.into_request();
+        let mut scan = self.scan(&request, ScanPurpose::Mark).await?;
+        for letter in std::mem::take(&mut scan.found.letters) {
+            if scan.waiting.remove(&letter.record.offset) {
+                scan.found.discarded_count += 1;
+            }
+        }
+        self.save_marks(&request.queue, scan).await
+    }
+
+    /// Publishes the message in a letter to the stream of its original.
     async fn republish(
         self,
         on_behalf: &OnBehalf,
         queue: &Queue,
         stored: &StoredDeadLetter,
-    ) -> Result<Option<PendingCopy>, QueueError> {
+        if_gone: IfGone,
+    ) -> Result<ReplayStep, QueueError> {
         // Any publisher of the dead letter stream can write a letter. So it may only go to a stream of the queue, for
         // which the client's right was checked, and it has to fit the schema there.
         let origin = &stored.letter.origin;
-        if !stored.letter.has_body || !named_streams(queue).any(|name| name == origin.stream) {
-            return Ok(None);
+        if !named_streams(queue).any(|name| name == origin.stream) {
+            return Ok(ReplayStep::Kept(ReplayObstacle::NoStream));
         }
-
-        let Some(stream) = self.node.replicas.streams.get(&origin.stream) else { return Ok(None) };
+        let Some(stream) = self.node.replicas.streams.get(&origin.stream) else {
+            return Ok(ReplayStep::Kept(ReplayObstacle::NoStream));
+        };
+        if !stored.letter.has_body {
+            return Ok(ReplayStep::Kept(ReplayObstacle::NoBody));
+        }
+        // A search for the key would prove nothing: its tombstone may be gone, and a value may come after the search.
+        if stream.settings.compact_enabled && stored.record.key.is_some() && if_gone != IfGone::Overwrite {
+            return Ok(ReplayStep::Kept(ReplayObstacle::NewerValue));
+        }
+        if if_gone == IfGone::Keep {
+            return Ok(ReplayStep::Kept(ReplayObstacle::OriginalGone));
+        }
 
         let partition = stream.partition(origin.partition).map(|_| origin.partition);
         let destination = Destination { stream: &origin.stream, partition, schemas: SchemaValidation::Checked };
         let copy = copy_for_replay(&stored.record, &self.copy_id(queue, stored));
-        match self.publish_copy(on_behalf, destination, copy).await {
-            Ok(copy) => Ok(Some(copy)),
-            // This letter keeps waiting, and must not hold up the others.
-            Err(CopyError::SchemaMismatch(_)) => Ok(None),
-            Err(CopyError::Refused(reason)) => Err(QueueError::Unavailable(reason)),
-        }
+        self.publish_copy(on_behalf, destination, copy)
+            .await
+            .map(ReplayStep::Published)
+            .or_else(ReplayStep::after_refusal)
     }
 
     /// A repeated call makes the same id, so the copy is stored once. A letter that is replayed on purpose once more
@@ -207,9 +326,9 @@ impl QueueCalls<'_> {
         format!("{}.replay.{}.{}.{}", queue.id, route.partition, record.offset, time.as_nanos())
     }
 
-    /// Has the leaders redeliver the originals. Returns the offsets of the letters whose original is gone.
-    async fn redeliver(self, queue: &Queue, letters: &[StoredDeadLetter]) -> Result<BTreeSet<Offset>, QueueError> {
-        let mut gone = BTreeSet::new();
+    /// Has the leaders redeliver the originals. Returns the letters for which they have not, by offset.
+    async fn redeliver(self, queue: &Queue, letters: &[StoredDeadLetter]) -> BTreeMap<Offset, NotRedelivered> {
+        let mut left = BTreeMap::new();
         let mut by_partition = BTreeMap::<_, Vec<_>>::new();
         for StoredDeadLetter { record, letter: DeadLetter { origin, .. }, .. } in letters {
             let stream =
@@ -222,156 +341,52 @@ impl QueueCalls<'_> {
                     own.push((record.offset, OriginalMessage { offset: origin.offset, time: origin.time }));
                 }
                 None => {
-                    gone.insert(record.offset);
+                    left.insert(record.offset, NotRedelivered::Gone);
                 }
             }
         }
 
         let redeliver = |(stream_partition, own): (StreamPartition, Vec<(Offset, OriginalMessage)>)| async move {
             let change = PartitionChange::Redeliver(own.iter().map(|(_, original)| *original).collect());
-            let missing = BTreeSet::from_iter(self.change_partition(queue, stream_partition, change).await?.gone);
-            Ok::<_, QueueError>(own.into_iter().filter(move |(_, it)| missing.contains(it)).map(|(letter, _)| letter))
+            let changed = self.change_partition(queue, stream_partition, change).await;
+            let gone = changed.map(|changed| BTreeSet::from_iter(changed.gone));
+            own.into_iter().filter_map(move |(letter, original)| match &gone {
+                Ok(gone) => gone.contains(&original).then_some((letter, NotRedelivered::Gone)),
+                Err(error) => Some((letter, NotRedelivered::Failed(error.clone()))),
+            })
         };
-        gone.extend(try_join_all(by_partition.into_iter().map(redeliver)).await?.into_iter().flatten());
-        Ok(gone)
+        left.extend(join_all(by_partition.into_iter().map(redeliver)).await.into_iter().flatten());
+        left
     }
 
-    /// Copies the letters to the retry stream. Returns the offsets of those that are about a wrong report, or that do
-    /// not fit its schema.
+    /// Copies a letter to the retry stream.
     async fn retry(
         self,
         on_behalf: &OnBehalf,
         queue: &Queue,
-        letters: &[StoredDeadLetter],
-    ) -> Result<BTreeSet<Offset>, QueueError> {
+        stored: &StoredDeadLetter,
+    ) -> Result<ReplayStep, QueueError> {
+        if stored.letter.reason == Reason::Report {
+            return Ok(ReplayStep::Kept(ReplayObstacle::WrongReport));
+        }
         let target = retry_stream(queue.name.as_str());
-        let mut copies = Vec::new();
-        let (wrong, right): (Vec<_>, Vec<_>) = letters.iter().partition(|it| it.letter.reason == Reason::Report);
-        let mut left = BTreeSet::from_iter(wrong.iter().map(|found| found.record.offset));
-        for found in right {
-            let copy = RetryHeaders { origin: found.letter.origin.clone(), tries: 1 }
-                .copy_of(&found.record, &self.copy_id(queue, found));
-            match self.copy_to(on_behalf, queue, &target, copy).await {
-                Ok(copy) => copies.push(copy),
-                Err(CopyError::SchemaMismatch(_)) => {
-                    left.insert(found.record.offset);
-                }
-                Err(CopyError::Refused(reason)) => return Err(QueueError::Unavailable(reason)),
-            }
-        }
-        try_join_all(copies.into_iter().map(PendingCopy::committed)).await.map_err(QueueError::unavailable)?;
-        Ok(left)
-    }
-
-    async fn scan(
-        self,
-        ReadDeadLetters { queue, filter, from }: &ReadDeadLetters,
-        purpose: ScanPurpose,
-    ) -> Result<Scan, QueueError> {
-        let no_target = || QueueError::Invalid("the queue drops failed messages: set `dead-letter`".to_owned());
-        let target = queue.settings().dead_letter.as_ref().ok_or_else(no_target)?;
-        let stream =
-            self.node.replicas.streams.get(target.as_str()).ok_or_else(|| QueueError::NoStream(target.to_string()))?;
-        let partition =
-            stream.partition(from.partition).ok_or_else(|| QueueError::Invalid("`from` is no partition".to_owned()))?;
-        let replays =
-            self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, purpose).await?;
-        let mut start = from.offset.max(filter.offset.unwrap_or_default());
-
-        // A replay must not jump ahead. The letters before `next_offset` that it has not noted as waiting would count
-        // as replayed.
-        if purpose == ScanPurpose::Replay {
-            start = start.min(replays.next_offset());
-        }
-        if !filter.with_replayed {
-            start = replays.next_waiting(start);
-        }
-
-        let is_wanted = filter.partition.is_none_or(|wanted| wanted == from.partition.to_wire());
-        let Fetched { records, next, high_watermark, .. } =
-            if is_wanted { self.read_letters(&stream, partition, start).await? } else { Fetched::default() };
-        let end = from.end.unwrap_or(high_watermark).min(filter.offset.map_or(Offset::MAX, Offset::next));
-        let span = start..next.min(end).max(start);
-        let mut waiting = BTreeSet::new();
-        let mut found = DeadLetters::default();
-        for record in records.into_iter().filter(|record| span.contains(&record.offset)) {
-            let Some(letter) = DeadLetter::of(&record).filter(|it| it.queue == queue.name.as_str()) else { continue };
-            let is_replayed = replays.next_waiting(record.offset) != record.offset;
-            if !is_replayed {
-                waiting.insert(record.offset);
-            }
-            if filter.passes(&record, &letter) && (filter.with_replayed || !is_replayed) {
-                found.letters.push(StoredDeadLetter {
-                    route: Arc::clone(partition.route()),
-                    record,
-                    letter,
-                    is_replayed,
-                });
-            }
-        }
-
-        let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
-        found.next = if span.end < end.min(high_watermark) {
-            Some(DeadLetterCursor { offset: span.end, end: Some(end), ..*from })
-        } else {
-            later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() })
-        };
-        Ok(Scan { replays, span, waiting, found })
-    }
-
-    async fn replays(
-        self,
-        queue: &Queue,
-        stream_partition: StreamPartition,
-        purpose: ScanPurpose,
-    ) -> Result<ReplayState, QueueError> {
-        let id = StateId { queue: queue.id, generation: StateId::REPLAYS, stream_partition };
-        let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
-        let action = match purpose {
-            ScanPurpose::List => StoreAction::Read,
-            ScanPurpose::Replay => StoreAction::Load,
-        };
-        let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;
-        if answer.is_full && purpose == ScanPurpose::Replay {
-            return Err(QueueError::Full("the memory for queues is full: see `limits.queues.bytes`".to_owned()));
-        }
-        Ok(ReplayState::new(answer.states.pop().unwrap_or(new)))
-    }
-
-    async fn read_letters(
-        self,
-        stream: &LocalStream,
-        partition: &LocalPartition,
-        start: Offset,
-    ) -> Result<Fetched, QueueError> {
-        let fetch = async |goal| {
-            let partition = partition.route().partition;
-            let start = StartPosition::Offset(liftbridge_commitlog::kafka_offset(start));
-            let name = stream.name.clone();
-            let isolation = Isolation::ReadCommitted;
-            let fetch = Fetch { stream: name, stream_id: stream.id, partition, start, isolation, goal };
-            let fetched = self.broker.reading().fetch(Authorized::internal(fetch)).await;
-            fetched.map_err(|error| QueueError::unavailable(format_args!("`{}` cannot be read: {error}", stream.name)))
-        };
-        let fetched = fetch(FetchGoal::Records).await?;
-        if fetched.is_damaged {
-            let start = fetched.start;
-            let end = fetched.next;
-            let text =
-                format!("offsets {start} to {end} of `{}` are damaged: repair or truncate the stream", stream.name);
-            return Err(QueueError::Unavailable(text));
-        }
-        if fetched.next <= start && start < fetched.high_watermark {
-            fetch(FetchGoal::Wait(ARCHIVE_TIMEOUT)).await?;
-        }
-        Ok(fetched)
+        let headers = RetryHeaders { origin: stored.letter.origin.clone(), tries: 1 };
+        let copy = headers.copy_of(&stored.record, &self.copy_id(queue, stored));
+        self.copy_to(on_behalf, queue, &target, copy).await.map(ReplayStep::Retried).or_else(ReplayStep::after_refusal)
     }
 }
 
-impl DeadLetterFilter {
-    fn passes(&self, record: &Record, letter: &DeadLetter) -> bool {
-        self.reason.is_none_or(|reason| reason == letter.reason)
-            && self.since.is_none_or(|since| since <= record.time)
-            && self.offset.is_none_or(|offset| offset == record.offset)
+/// Takes the copies by the offsets of their letters. A letter whose copy is not committed keeps waiting.
+async fn wait_for_copies(
+    copies: BTreeMap<Offset, PendingCopy>,
+    waiting: &mut BTreeSet<Offset>,
+) -> Result<(), QueueError> {
+    let mut result = Ok(());
+    for (offset, copy) in copies {
+        if let Err(error) = copy.committed().await {
+            waiting.insert(offset);
+            result = Err(QueueError::unavailable(error));
+        }
     }
+    result
 }

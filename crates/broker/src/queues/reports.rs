@@ -1,6 +1,8 @@
 //! Retries for ordinary subscribers. They publish a report about each failure. The server is the only worker of a queue
 //! on those reports: it lets a report wait, copies the reported message, and acknowledges the report.
 
+mod ages;
+
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,11 +15,13 @@ use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::StartPosition;
 use liftbridge_queues::{
-    Assignment, DeadLetter, Delivery, Origin, Reason, Report, RetryHeaders, Settlement, Suspects, TakeLimits, Verdict,
-    retry_delay, retry_stream,
+    Assignment, DeadLetter, Delivery, Origin, Reason, Report, RetryHeaders, Settlement, TakeLimits, Verdict,
+    WorkerKind, retry_delay, retry_stream,
 };
 use liftbridge_types::{Offset, PartitionId};
+use tokio::time::Instant;
 
+use self::ages::ReportAges;
 use super::dead_lettering::FAILURE_PAUSE;
 use super::named_streams;
 use super::targets::{CopyError, PendingCopy};
@@ -76,8 +80,10 @@ impl QueueCalls<'_> {
             Arc::clone(active),
             "the server".to_owned(),
             Assignment::StreamsAt(u64::MAX),
-            Suspects::Accepted,
+            WorkerKind::IndependentJobs,
         );
+
+        let mut ages = ReportAges::default();
 
         // This worker ends only with the task.
         while let Ok(deliveries) = worker.take(TAKE_LIMITS, FAILURE_PAUSE * 2).await {
@@ -87,7 +93,9 @@ impl QueueCalls<'_> {
                 for report in delivery.batch.records().flatten() {
                     // One at a time, so that each copy waits for the quota that the one before it has used.
                     let queue = worker.queue();
-                    let mut handling = pin!(self.handle(&queue, &report));
+                    let by_clock = self.node.replicas.clock.now().since(report.time);
+                    let age = ages.observe(delivery.stream_partition, report.offset, by_clock, Instant::now());
+                    let mut handling = pin!(self.handle(&queue, &report, age));
                     let handled = loop {
                         tokio::select! {
                             biased;
@@ -95,6 +103,9 @@ impl QueueCalls<'_> {
                             handled = &mut handling, if settling.len() < AT_ONCE => break handled,
                         }
                     };
+                    if matches!(handled, Ok(_) | Err(ReportError::Invalid(_))) {
+                        ages.forget(delivery.stream_partition, report.offset);
+                    }
                     settling.push_back(Self::settle_report(active, delivery, report.offset, handled));
                     tokio::task::consume_budget().await;
                 }
@@ -137,11 +148,10 @@ impl QueueCalls<'_> {
     }
 
     /// Copies the reported message to the retry stream, or to the dead letter stream after its last attempt.
-    async fn handle(self, queue: &Queue, record: &Record) -> Result<HandledReport, ReportError> {
+    async fn handle(self, queue: &Queue, record: &Record, age: Duration) -> Result<HandledReport, ReportError> {
         let report = Report::parse(&record.value).map_err(ReportError::Invalid)?;
         let settings = queue.settings();
         let retries = retry_stream(queue.name.as_str());
-        let age = self.node.replicas.clock.now().since(record.time);
 
         // Without this check, a report could make the server copy from any stream that the owner may read.
         if !named_streams(queue).any(|stream| stream == report.stream) && report.stream != retries {
@@ -174,8 +184,15 @@ impl QueueCalls<'_> {
         let Some(target) = &settings.dead_letter else {
             return Ok(HandledReport { copy: None, final_failure: Some(reason) });
         };
-        let letter =
-            DeadLetter { queue: queue.name.to_string(), origin, tries, reason, error: report.error, has_body: true };
+        let letter = DeadLetter {
+            queue: queue.name.to_string(),
+            queue_created_at: queue.created_at(),
+            origin,
+            tries,
+            reason,
+            error: report.error,
+            has_body: true,
+        };
         let copy = self.copy_to(&on_behalf, queue, target.as_str(), letter.copy_of(&message, &id)).await?;
         Ok(HandledReport { copy: Some(copy), final_failure: Some(reason) })
     }

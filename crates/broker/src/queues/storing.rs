@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use liftbridge_commitlog::kafka_time;
 use liftbridge_coordinator::{CoordinatorError, Holdings, Shard};
 use liftbridge_queues::{
     AskProgress, IfMissing, MEMORY, QueueError, State, StateId, Store, StoreAction, StoreAnswer, StoreCall,
@@ -22,7 +23,7 @@ use crate::streams::{QUEUES, definition_of};
 const TICK: Duration = Duration::from_millis(500);
 /// The ticks between two looks for dead letters that wait, and for the states of deleted queues and streams.
 const SWEEP_TICKS: u64 = 4;
-/// With less room than this, the queues of an owner deliver no new messages.
+/// With less room than this, a queue delivers no new messages.
 const FREE_BYTES_MIN: u64 = 1024;
 
 /// What a sweep of a store looks for.
@@ -75,11 +76,11 @@ impl QueueCalls<'_> {
         StoreCall { queue, action, states }: StoreCall,
     ) -> Result<StoreAnswer, QueueError> {
         let owner = self.wait_for_version(queue, queue).await?.creator.clone();
-        let is_full = self.node.queues.memory.room(owner.as_ref()) < FREE_BYTES_MIN;
-
-        // A full store creates no state. It still takes all writes, because acks are what frees its memory.
-        let if_missing = if is_full { IfMissing::Skip } else { IfMissing::Create };
+        let now = kafka_time(self.node.replicas.clock.now());
         let answer = |store: &mut Store| {
+            let is_full = self.node.queues.memory.room(owner.as_ref(), 0, store.page_bytes_of(queue)) < FREE_BYTES_MIN;
+            // A full store creates no state. It still takes all writes, because acks are what frees its memory.
+            let if_missing = if is_full { IfMissing::Skip } else { IfMissing::Create };
             let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };
             for state in states.iter().filter(|state| state.head.id.queue == queue) {
                 match action {
@@ -94,7 +95,7 @@ impl QueueCalls<'_> {
                 }
             }
             if action == StoreAction::Describe {
-                answer.progress = store.progress(queue);
+                answer.progress = store.progress(queue, now);
             }
             answer
         };

@@ -1,31 +1,25 @@
-//! Takes and settles messages at any server, for workers without a connection. Only the lock frees their messages.
+//! Takes messages at any server, for workers without a connection. Only the lock frees their messages.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{join_all, select_ok};
+use futures_util::future::select_ok;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::Record;
 use liftbridge_partition::PartitionRoute;
-use liftbridge_queues::{
-    Assignment, Delivery, LeaveReason, QueueError, RangeResult, SettleTickets, Settlement, Suspects, Take, TakeLimits,
-    Ticket, Verdict,
-};
+use liftbridge_queues::{Assignment, Delivery, LeaveReason, QueueError, Take, TakeLimits, Ticket, WorkerKind};
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
 
 use super::UseQueue;
-use super::worker::{check_accepts_workers, releases, settle};
+use super::worker::{check_accepts_workers, releases};
 use crate::broker::{Broker, QueueCalls};
 
 /// The most messages of one take, and its longest wait.
 pub const TAKE_MESSAGES_MAX: u32 = 1000;
 /// See [`TAKE_MESSAGES_MAX`].
 pub const TAKE_WAIT_MAX: Duration = Duration::from_mins(1);
-/// The most tickets of one request.
-pub const SETTLE_TICKETS_MAX: usize = 10_000;
 /// A take ends once it has about this many bytes. Existing clients read answers of up to 4 MiB.
 const TAKE_BYTES_MAX: usize = 512 * 1024;
 /// A wait is split into rounds of this length, because the leaders may change.
@@ -44,17 +38,6 @@ pub struct TakenMessage {
     pub route: Arc<PartitionRoute>,
     /// The message.
     pub record: Record,
-}
-
-/// What has become of the verdict for one ticket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SettleResult {
-    /// It is stored.
-    Ok,
-    /// The ticket no longer counts.
-    Expired,
-    /// It may or may not count. The worker can send it again.
-    Unavailable,
 }
 
 /// The messages of a take so far. They are released if the client leaves before its answer.
@@ -164,8 +147,8 @@ impl QueueCalls<'_> {
         let queue = self.wait_for_version(take.queue, take.version).await?;
         let owner = take.owner.as_ref();
         let name = owner.map_or_else(String::new, |owner| format!("{} (waits in a call)", owner.as_str()));
-        let suspects = if take.holds_others { Suspects::Refused } else { Suspects::Accepted };
-        let worker = self.join_as(&queue, owner, &name, Assignment::StreamsAt(take.version), suspects)?;
+        let kind = if take.holds_others { WorkerKind::RestOfBatch } else { WorkerKind::Batch };
+        let worker = self.join_as(&queue, owner, &name, Assignment::StreamsAt(take.version), kind)?;
         let want = TakeLimits { count: take.limit, bytes: take.bytes_max, takes_whole_batches: false };
         let deliveries = worker.take(want, take.wait.min(TAKE_WAIT_MAX)).await?;
         let trouble = if deliveries.is_empty() { worker.load_trouble() } else { None };
@@ -186,83 +169,5 @@ impl QueueCalls<'_> {
             }
         }
         Ok(messages)
-    }
-
-    /// Hands verdicts to the leaders, and waits until they are stored.
-    ///
-    /// # Errors
-    /// When there are too many, or a ticket is one of another queue. Then no verdict counts.
-    pub async fn settle(
-        self,
-        request: &Authorized<UseQueue>,
-        verdicts: Vec<(Ticket, Verdict)>,
-    ) -> Result<Vec<SettleResult>, QueueError> {
-        let UseQueue(queue) = request.request();
-        check_accepts_workers(queue)?;
-        if verdicts.len() > SETTLE_TICKETS_MAX {
-            return Err(QueueError::Invalid(format!("one request settles at most {SETTLE_TICKETS_MAX} tickets")));
-        }
-        if let Some((ticket, _)) = verdicts.iter().find(|(ticket, _)| ticket.queue != queue.id) {
-            return Err(QueueError::Invalid(format!("`{ticket}` is a ticket of another queue")));
-        }
-        let settlements = verdicts.into_iter().map(|(ticket, verdict)| Settlement::of(ticket, verdict));
-        Ok(self.settle_at_leaders(queue.id, settlements.collect()).await)
-    }
-
-    /// Releases messages of one take that do not reach their worker. Their attempts do not count.
-    pub fn release(self, messages: &[TakenMessage]) {
-        if let Some(first) = messages.first() {
-            let settlements = messages.iter().map(|message| Settlement::of(message.ticket, Verdict::Release));
-            self.settle_in_background(first.ticket.queue, settlements.collect());
-        }
-    }
-
-    fn settle_in_background(self, queue: u64, settlements: Vec<Settlement>) {
-        if !settlements.is_empty() {
-            let broker = self.broker.clone();
-            self.node.runtime.spawn(async move { broker.queues().settle_at_leaders(queue, settlements).await });
-        }
-    }
-
-    async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<SettleResult> {
-        let mut results = vec![SettleResult::Unavailable; settlements.len()];
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (position, settlement) in settlements.into_iter().enumerate() {
-            let Settlement { stream_partition, .. } = settlement;
-            // The id of a stream is the index of its creation.
-            let is_known = self.node.member.agreement.carried_out().get() >= stream_partition.stream.get();
-            match self.leader_of(stream_partition) {
-                Ok(leader) => by_leader.entry(leader).or_default().push((position, settlement)),
-                Err(_) if is_known && self.node.replicas.streams.get_by_id(stream_partition.stream).is_none() => {
-                    results[position] = SettleResult::Expired;
-                }
-                Err(_) => {}
-            }
-        }
-
-        let calls = by_leader.into_iter().map(|(leader, own)| async move {
-            let (positions, settlements): (Vec<_>, _) = own.into_iter().unzip();
-            let answer = self.node.member.ask(&leader, SettleTickets { queue, settlements }).await;
-            positions.into_iter().zip(answer.unwrap_or_default())
-        });
-        for (position, RangeResult { expired, is_in_doubt }) in join_all(calls).await.into_iter().flatten() {
-            results[position] = if is_in_doubt {
-                SettleResult::Unavailable
-            } else if expired.is_empty() {
-                SettleResult::Ok
-            } else {
-                SettleResult::Expired
-            };
-        }
-        results
-    }
-
-    /// A queue that is not loaded has no ticket that counts.
-    pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<RangeResult> {
-        let expired = |settlement: Settlement| RangeResult { expired: vec![settlement.offsets], is_in_doubt: false };
-        match self.node.queues.get(queue) {
-            Some(active) => settle(active, &settlements).await,
-            None => settlements.into_iter().map(expired).collect(),
-        }
     }
 }

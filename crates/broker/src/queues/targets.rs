@@ -1,5 +1,8 @@
 //! The streams to which a queue copies messages, and the way of a copy into one. It passes what a publish passes.
 
+mod replicas;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,6 +113,36 @@ impl QueueCalls<'_> {
             }
         };
         Err(format!("`{name}` cannot take the failed messages of the queue: {why}"))
+    }
+
+    /// Checks that a change opens no way on which other queues bring this queue's copies back to it. A message that
+    /// always fails would go round for ever. A cycle that exists already does not stop other changes.
+    pub(super) fn check_no_new_cycle(self, before: Option<&Queue>, after: &Queue, target: &str) -> Result<(), String> {
+        let queues = self.all();
+        let mut readers = BTreeMap::<&str, Vec<&Queue>>::new();
+        for other in queues.iter().filter(|other| other.name != after.name) {
+            for stream in other.streams.keys() {
+                readers.entry(stream.as_str()).or_default().push(other);
+            }
+        }
+        let mut reached = BTreeSet::new();
+        let mut unvisited = vec![target.to_owned()];
+        while let Some(stream) = unvisited.pop() {
+            unvisited.extend(readers.remove(stream.as_str()).into_iter().flatten().flat_map(targets_of));
+            reached.insert(stream);
+        }
+
+        let had_target = before.is_some_and(|before| targets_of(before).iter().any(|old| old == target));
+        for (source, queued) in &after.streams {
+            let is_new_way = !had_target || queued.generation == 0;
+            if is_new_way && reached.contains(source.as_str()) {
+                return Err(format!(
+                    "`{target}` cannot take the failed messages of the queue: other queues would copy them back to \
+                     `{source}`, in a cycle without end"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Hands a dead letter or a retry to a target of its queue.

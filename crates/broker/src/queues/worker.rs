@@ -10,8 +10,8 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{PartitionRoute, SubscriptionPermit};
 use liftbridge_queues::{
-    Assignment, Delivery, LeaveReason, NotHeld, QueueError, RangeResult, Settlement, StreamPartition, Suspects,
-    TakeLimits, Verdict, WorkerId,
+    Assignment, Delivery, LeaveReason, NotHeld, QueueError, RangeResult, Settlement, StreamPartition, TakeLimits,
+    Verdict, WorkerId, WorkerKind,
 };
 use liftbridge_types::{NAME_BYTES_MAX, Offset};
 use tokio::sync::Notify;
@@ -43,9 +43,9 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When the queue takes no workers, or the server has no room for another subscription.
-    pub fn join(self, request: &Authorized<UseQueue>, name: &str) -> Result<QueueWorker, QueueError> {
+    pub fn join(self, request: &Authorized<UseQueue>, name: &str, kind: WorkerKind) -> Result<QueueWorker, QueueError> {
         let UseQueue(queue) = request.request();
-        self.join_as(queue, request.owner(), name, Assignment::StreamsAt(queue.version), Suspects::Accepted)
+        self.join_as(queue, request.owner(), name, Assignment::StreamsAt(queue.version), kind)
     }
 
     /// The same for a share consumer, whose listener checks the right to each partition that it
@@ -59,7 +59,7 @@ impl QueueCalls<'_> {
         queue: &Arc<Queue>,
         name: &str,
     ) -> Result<QueueWorker, QueueError> {
-        self.join_as(queue, request.owner(), name, Assignment::Partitions([].into()), Suspects::Accepted)
+        self.join_as(queue, request.owner(), name, Assignment::Partitions([].into()), WorkerKind::ShareSession)
     }
 
     pub(super) fn join_as(
@@ -68,13 +68,13 @@ impl QueueCalls<'_> {
         owner: Option<&Owner>,
         name: &str,
         assignment: Assignment,
-        suspects: Suspects,
+        kind: WorkerKind,
     ) -> Result<QueueWorker, QueueError> {
         self.check_running()?;
         check_accepts_workers(queue)?;
         let permit = self.node.replicas.host.admit_subscription(owner).map_err(QueueError::unavailable)?;
         let name = name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
-        let mut worker = QueueWorker::new(self.activate(queue), name, assignment, suspects);
+        let mut worker = QueueWorker::new(self.activate(queue), name, assignment, kind);
         worker.owner = owner.cloned();
         worker._permit = Some(permit);
         Ok(worker)
@@ -91,14 +91,18 @@ pub(super) fn check_accepts_workers(queue: &Queue) -> Result<(), QueueError> {
 }
 
 impl QueueWorker {
-    pub(super) fn new(active: Arc<ActiveQueue>, name: String, assignment: Assignment, suspects: Suspects) -> Self {
+    pub(super) fn new(active: Arc<ActiveQueue>, name: String, assignment: Assignment, kind: WorkerKind) -> Self {
         let woken = Arc::default();
         let id = active.change(|inner| {
-            let id = inner.dispatcher.join(name, assignment, suspects);
+            let id = inner.dispatcher.join(name, assignment, kind);
             inner.wakers.insert(id, Arc::clone(&woken));
             id
         });
         Self { active, id, owner: None, woken, _permit: None }
+    }
+
+    pub(super) fn queue_id(&self) -> u64 {
+        self.active.id
     }
 
     /// The newest version of the queue that this server uses.
@@ -168,7 +172,8 @@ impl QueueWorker {
                     deadline = deadline.min(Instant::now() + BATCHING_TIME);
                     taking.add(delivery);
                 }
-                Some(TakeStep::Again) => tokio::task::consume_budget().await,
+                // A step can take a millisecond, and a run of delayed messages can need thousands.
+                Some(TakeStep::Again) => tokio::task::yield_now().await,
                 Some(TakeStep::Read(read)) => {
                     // A read from the log's tail ends at once, and needs no task.
                     let mut reading = Box::pin(read.run(Arc::clone(&self.active), self.owner.clone()));
@@ -202,9 +207,16 @@ impl QueueWorker {
         })
     }
 
-    /// Applies the verdicts at once. The future has their outcomes when they are stored.
-    pub fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<RangeResult>> + use<> {
-        settle(Arc::clone(&self.active), settlements)
+    /// See [`settle`].
+    pub(super) fn settle(&self, settlements: &[Settlement]) -> impl Future<Output = Vec<Option<RangeResult>>> + use<> {
+        settle(Arc::clone(&self.active), Some(self.id), settlements)
+    }
+
+    /// Releases messages that do not reach the client. Their attempts do not count.
+    pub fn release(&self, deliveries: &[Delivery]) {
+        for release in releases(deliveries) {
+            self.active.change(|inner| inner.dispatcher.settle(&release));
+        }
     }
 
     /// Applies the acks of a share consumer for one partition at once. The future tells whether they are stored.
@@ -223,21 +235,31 @@ impl QueueWorker {
     }
 }
 
+/// Applies verdicts at once. The future has their results when they are stored: `None` for a partition that is not
+/// served here. `sender` is the connected worker that they come from.
 pub(super) fn settle(
     active: Arc<ActiveQueue>,
+    sender: Option<WorkerId>,
     settlements: &[Settlement],
-) -> impl Future<Output = Vec<RangeResult>> + use<> {
-    let settled = active.change(|inner| Vec::from_iter(settlements.iter().map(|it| inner.dispatcher.settle(it))));
+) -> impl Future<Output = Vec<Option<RangeResult>>> + use<> {
+    let apply = |inner: &mut QueueInner, settlement: &Settlement| {
+        if !inner.serves(settlement.stream_partition) {
+            return None;
+        }
+        if let Some(worker) = sender {
+            inner.dispatcher.reclaim(worker, settlement);
+        }
+        Some(inner.dispatcher.settle(settlement))
+    };
+    let applied = active.change(|inner| Vec::from_iter(settlements.iter().map(|settlement| apply(inner, settlement))));
     let deadline = Instant::now() + COMMIT_TIMEOUT;
     async move {
-        let mut outcomes = Vec::with_capacity(settled.len());
-        for settled in settled {
-            outcomes.push(RangeResult {
-                expired: settled.expired,
-                is_in_doubt: !active.is_saved_by(deadline, settled.receipt).await,
-            });
+        let mut results = Vec::with_capacity(applied.len());
+        for applied in applied {
+            let is_saved = active.is_saved_by(deadline, applied.as_ref().and_then(|applied| applied.receipt)).await;
+            results.push(applied.map(|applied| RangeResult { expired: applied.expired, is_in_doubt: !is_saved }));
         }
-        outcomes
+        results
     }
 }
 
@@ -321,11 +343,7 @@ impl TakeInProgress<'_> {
 
 impl Drop for TakeInProgress<'_> {
     fn drop(&mut self) {
-        self.worker.active.change(|inner| {
-            inner.dispatcher.stop_waiting(self.worker.id);
-            for release in releases(&self.deliveries) {
-                inner.dispatcher.settle(&release);
-            }
-        });
+        self.worker.active.change(|inner| inner.dispatcher.stop_waiting(self.worker.id));
+        self.worker.release(&self.deliveries);
     }
 }

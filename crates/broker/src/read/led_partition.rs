@@ -198,8 +198,8 @@ impl LedPartition {
         let stream = self.broker.agreed(self.target.stream.name.as_str());
         let Some(agreed) = stream.as_ref().and_then(|stream| stream.partition(self.target.id)) else { return true };
         let answers = agreed.replicas.iter().filter(|id| **id != member.id).map(|id| async move {
-            let led = member.ask(id, AskCommitted(vec![self.id()])).await;
-            led.map_or(agreed.isr.contains(id), |led| !led.is_empty())
+            let led = member.ask(id, AskCommitted { partitions: vec![self.id()], positions: Vec::new() }).await;
+            led.map_or(agreed.isr.contains(id), |led| !led.ranges.is_empty())
         });
         join_all(answers).await.contains(&true)
     }

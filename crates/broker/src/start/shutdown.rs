@@ -27,6 +27,7 @@ impl Broker {
         let stopped = self.node.member.lifecycle.reached(Phase::Stopped);
         if phase == Phase::Finishing && self.node.member.lifecycle.is_running() {
             self.leaderships().transfer_leaderships().await;
+            self.queues().hand_over_all().await;
         }
         if self.node.member.lifecycle.advance(phase) {
             // Use a separate task, so that the stop finishes even if the caller stops waiting.

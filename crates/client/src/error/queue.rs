@@ -8,7 +8,7 @@ use super::CallError;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum QueueError {
-    /// The job's lock was over and the message was redelivered, or its partition has another leader.
+    /// The job's lock was over and the message was redelivered, or the leader of its partition has crashed.
     #[error("the ticket of the message is over, so the message may come again")]
     TicketOver,
     /// The server has not confirmed the outcome.

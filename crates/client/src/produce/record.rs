@@ -2,11 +2,16 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use liftbridge_types::{HEADER_COUNT_MAX, Header, PartitionId, REPLY_HEADER, SUBJECT_HEADER, time_to_live};
+use liftbridge_types::{
+    DELAY_HEADER, DELIVER_AT_HEADER, HEADER_COUNT_MAX, Header, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Timestamp,
+    due_time, duration_text, time_to_live,
+};
 
 use crate::error::PublishError;
+use crate::publish::Outgoing;
 
 /// The headers that servers add when they deliver a message.
 const SERVERS_HEADERS: &[&[u8]] = &[SUBJECT_HEADER, REPLY_HEADER];
@@ -20,12 +25,29 @@ pub struct Record<'a> {
     pub(crate) value: &'a [u8],
     pub(crate) headers: &'a [Header],
     pub(crate) partition: Option<PartitionId>,
+    pub(super) due: Option<Due>,
+}
+
+/// When queues deliver a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Due {
+    After(Duration),
+    At(Timestamp),
+}
+
+impl Due {
+    fn header(self) -> Header {
+        match self {
+            Self::After(delay) => Header { name: DELAY_HEADER.into(), value: duration_text(delay).into() },
+            Self::At(time) => Header { name: DELIVER_AT_HEADER.into(), value: Outgoing::deliver_at_value(time) },
+        }
+    }
 }
 
 impl<'a> Record<'a> {
     /// A message with this value.
     pub fn new(value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
-        Self { key: None, value: value.as_ref(), headers: &[], partition: None }
+        Self { key: None, value: value.as_ref(), headers: &[], partition: None, due: None }
     }
 
     /// Sets the key.
@@ -37,6 +59,19 @@ impl<'a> Record<'a> {
     /// Sets the headers.
     pub fn headers(mut self, headers: &'a [Header]) -> Self {
         self.headers = headers;
+        self
+    }
+
+    /// See [`Outgoing::delay`]. It replaces a delay among the headers. If the server refuses the delay, for example
+    /// because of the stream's retention, the other messages of the same batch fail too.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.due = Some(Due::After(delay));
+        self
+    }
+
+    /// Like [`Self::delay`], with a time. See [`Outgoing::deliver_at`].
+    pub fn deliver_at(mut self, time: impl Into<Timestamp>) -> Self {
+        self.due = Some(Due::At(time.into()));
         self
     }
 
@@ -52,6 +87,12 @@ impl<'a> Record<'a> {
     /// # Errors
     /// When a server would refuse the headers. It would refuse the whole batch then, with the messages of others.
     pub(super) fn stored_headers(&self) -> Result<Cow<'a, [Header]>, PublishError> {
+        if let Some(due) = self.due {
+            let mut headers = Vec::from_iter(self.headers.iter().filter(|header| !is_delay(header)).cloned());
+            headers.push(due.header());
+            let stored = Record::new(self.value).headers(&headers).stored_headers()?;
+            return Ok(Cow::Owned(stored.into_owned()));
+        }
         if self.headers.is_empty() {
             return Ok(Cow::Borrowed(&[]));
         }
@@ -67,6 +108,10 @@ impl<'a> Record<'a> {
         }
         let headers = self.headers.iter().map(|header| (&header.name[..], &header.value[..]));
         time_to_live(headers).map_err(|error| refused(error.to_string()))?;
+        if self.headers.iter().any(is_delay) {
+            let value_of = |name: &[u8]| self.headers.iter().find(|it| it.name == name).map(|it| &it.value[..]);
+            due_time(value_of, SystemTime::now().into()).map_err(|error| refused(error.to_string()))?;
+        }
         let is_own = |header: &Header| !SERVERS_HEADERS.contains(&&header.name[..]);
         if self.headers.iter().all(is_own) {
             return Ok(Cow::Borrowed(self.headers));
@@ -76,9 +121,15 @@ impl<'a> Record<'a> {
 
     /// Its size in bytes, as limits count it.
     pub(crate) fn payload_bytes(&self) -> usize {
-        let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
-        self.key.map_or(0, <[u8]>::len) + self.value.len() + headers
+        let bytes_of = |header: &Header| header.name.len() + header.value.len();
+        let headers: usize = self.headers.iter().map(bytes_of).sum();
+        let delay = self.due.map_or(0, |due| bytes_of(&due.header()));
+        self.key.map_or(0, <[u8]>::len) + self.value.len() + headers + delay
     }
+}
+
+fn is_delay(header: &Header) -> bool {
+    header.name == DELAY_HEADER || header.name == DELIVER_AT_HEADER
 }
 
 /// The headers as a server stores those of a single message: without its own, and sorted.

@@ -48,7 +48,7 @@ impl TransactionLines {
         let (key, headers) =
             (message.key.as_deref().filter(|key| !key.is_empty()), stored_headers_of(&message.headers));
         line.enter_transaction(first);
-        line.push(Record { key, value: &message.value, headers: &headers, partition: None }).map(drop)
+        line.push(Record { key, value: &message.value, headers: &headers, partition: None, due: None }).map(drop)
     }
 
     /// Waits until all messages of the transaction are stored. Returns the last one of each partition.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_types::{
-    AckPolicy, DUPLICATE_HEADER, MESSAGE_ID_HEADER, Offset, PartitionId, Sequence, TIME_TO_LIVE_HEADER, duration_text,
-    message_id,
+    AckPolicy, DELAY_HEADER, DELIVER_AT_HEADER, DUPLICATE_HEADER, MESSAGE_ID_HEADER, Offset, PartitionId, Sequence,
+    TIME_TO_LIVE_HEADER, TimeText, Timestamp, duration_text, message_id,
 };
 
 use crate::publish::{Partitioner, RoundRobin};
@@ -58,6 +58,26 @@ impl Outgoing {
     /// Stops the delivery of the message after this time, counted from when it is stored.
     pub fn time_to_live(self, time: Duration) -> Self {
         self.header(TIME_TO_LIVE_HEADER, duration_text(time))
+    }
+
+    /// Makes queues deliver the message only after this time, counted from when it is stored. Other readers get it at
+    /// once. The server refuses more than 30 days, and a delay beyond the stream's retention or the message's time to
+    /// live. Replaces [`Self::deliver_at`].
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.headers.remove(DELIVER_AT_HEADER);
+        self.header(DELAY_HEADER, duration_text(delay))
+    }
+
+    /// Like [`Self::delay`], which it replaces, with a [`SystemTime`](std::time::SystemTime) or a [`Timestamp`]. The
+    /// server's clock decides. A time in the past means no delay.
+    pub fn deliver_at(mut self, time: impl Into<Timestamp>) -> Self {
+        self.headers.remove(DELAY_HEADER);
+        self.header(DELIVER_AT_HEADER, Self::deliver_at_value(time.into()))
+    }
+
+    pub(crate) fn deliver_at_value(time: Timestamp) -> Bytes {
+        // Servers read no time before 1970.
+        Bytes::copy_from_slice(TimeText::from(time.max(Timestamp::EPOCH)).as_bytes())
     }
 
     /// Gives the message an id of 1 to 256 bytes. If its partition has stored a message with this id within the

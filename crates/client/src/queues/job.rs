@@ -1,7 +1,6 @@
 //! One message that a worker holds, and the answer to its outcome.
 
 use std::fmt::Display;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,8 @@ use futures_util::future::BoxFuture;
 use liftbridge_proto::v1::QueueOutcome;
 use liftbridge_types::{Offset, QueueSettings};
 
-use super::desk::{Answer, Handout, Outcome};
+use super::desk::Handout;
+use super::outbox::{Outcome, Receipt};
 use crate::error::QueueError;
 use crate::subscribe::ReceivedMessage;
 
@@ -27,12 +27,12 @@ pub struct Job {
 
 /// The outcome of a job, on its way. It is sent whether or not this is awaited. Awaiting it gives `Ok` when the server
 /// has stored it: after an ack, the message never comes again.
+///
+/// While servers restart or fail, it is sent again for a minute. After that, it is [in doubt](QueueError::InDoubt).
 #[derive(Debug)]
 pub struct Settled {
-    pub(super) answer: Arc<Answer>,
-    /// Its position in its request.
-    pub(super) position: usize,
-    pub(super) offset: Offset,
+    receipt: Receipt,
+    offset: Offset,
 }
 
 impl Job {
@@ -48,6 +48,22 @@ impl Job {
     /// The number of this attempt, from 1.
     pub fn tries(&self) -> u32 {
         self.tries
+    }
+
+    /// Whether a server has refused to extend the lock, so that another worker may get the message. If the lock has
+    /// only expired, an ack counts until then. After a crash of the leader, no outcome counts.
+    ///
+    /// The worker learns of it within seconds, while it reaches a server and
+    /// [extends the lock](crate::QueueBuilder::extend_for).
+    pub fn is_lock_lost(&self) -> bool {
+        self.handout.as_ref().is_none_or(|handout| handout.is_over(self.message.offset))
+    }
+
+    /// Waits until [the lock is lost](Self::is_lock_lost). Most jobs end first, so use it in a `select!`. Cancel safe.
+    pub async fn lock_lost(&self) {
+        if let Some(handout) = &self.handout {
+            handout.until_over(self.message.offset).await;
+        }
     }
 
     /// The message is done.
@@ -77,7 +93,9 @@ impl Job {
     }
 
     fn settle(mut self, outcome: Outcome) -> Settled {
-        self.handout.take().expect("only this call and the drop take it").settle(self.message.offset, outcome)
+        let handout = self.handout.take().expect("only this call and the drop take it");
+        let offset = self.message.offset;
+        Settled { receipt: handout.settle(offset, outcome), offset }
     }
 }
 
@@ -100,21 +118,6 @@ impl IntoFuture for Settled {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let results = loop {
-                let has_come = pin!(self.answer.has_come.notified());
-                match self.answer.results.get() {
-                    Some(results) => break results,
-                    None => has_come.await,
-                }
-            };
-            match results.get(self.position) {
-                Some(it) if it.over.iter().any(|span| (span.start..span.end).contains(&self.offset.get())) => {
-                    Err(QueueError::TicketOver)
-                }
-                Some(it) if !it.is_in_doubt => Ok(()),
-                _ => Err(QueueError::InDoubt),
-            }
-        })
+        Box::pin(self.receipt.result(self.offset))
     }
 }

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_proto::v1::{self, seek_queue_request::To};
-use liftbridge_types::{LogPosition, Offset, PartitionId, QueueSettings, QueueStart, Timestamp, duration_text};
+use liftbridge_types::{
+    LogPosition, Offset, PartitionId, QueueOrder, QueueSettings, QueueStart, Timestamp, duration_text,
+};
 
 use crate::client::Client;
 use crate::cluster::QueuesClient;
@@ -45,6 +47,11 @@ impl QueueChanges {
     /// See [`QueueSettings::tries`].
     pub fn tries(self, tries: u16) -> Self {
         self.set("tries", tries.to_string())
+    }
+
+    /// See [`QueueSettings::order`].
+    pub fn order(self, order: QueueOrder) -> Self {
+        self.set("order", if order == QueueOrder::Key { "key" } else { "none" })
     }
 
     /// See [`QueueSettings::retry`].
@@ -91,8 +98,14 @@ pub struct QueuePartitionInfo {
     pub partition: PartitionId,
     /// The first offset that is not done.
     pub oldest: Offset,
-    /// The offsets that were never delivered. `None` if the leader has not answered.
+    /// The messages that are due and were never delivered. `None` if the leader has not answered.
     pub backlog: Option<u64>,
+    /// For how long the oldest of them has been due. Zero without a backlog, and `None` if it is not known.
+    pub backlog_age: Option<Duration>,
+    /// The part of the backlog that waits for an earlier message with the same key.
+    pub blocked: u64,
+    /// The messages that wait for the time that their publisher has set.
+    pub delayed: u64,
     /// The messages that workers hold.
     pub given: u64,
     /// The messages that wait for their retry.
@@ -149,7 +162,7 @@ impl QueueSeek {
     }
 }
 
-/// Which dead letters count. By default, all that were not replayed.
+/// Which dead letters count. By default, all that wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterFilter {
@@ -161,7 +174,7 @@ pub struct DeadLetterFilter {
     pub partition: Option<PartitionId>,
     /// Only the one at this offset of the dead letter stream.
     pub offset: Option<Offset>,
-    /// Also those that were replayed before.
+    /// Also those that no longer wait: see [`DeadLetter::is_replayed`].
     pub with_replayed: bool,
 }
 
@@ -183,8 +196,11 @@ pub struct DeadLetter {
     pub reason: String,
     /// The last error.
     pub error: String,
-    /// Whether it was replayed before.
+    /// Whether it no longer waits: it was replayed or discarded, the queue has got its message again in another way, or
+    /// an earlier queue of this name has made it.
     pub is_replayed: bool,
+    /// In [`Replayed::gone`]: why it was not replayed. A server of an earlier release does not say.
+    pub obstacle: Option<String>,
 }
 
 /// What a replay has done with some letters.
@@ -195,7 +211,7 @@ pub struct Replayed {
     pub replayed_count: u64,
     /// How many were published to their streams again.
     pub published_count: u64,
-    /// The letters whose original is gone, and that were not published.
+    /// The letters that were neither replayed nor published, usually because their original is gone.
     pub gone: Vec<DeadLetter>,
 }
 
@@ -208,6 +224,15 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
+    /// Lets a replay publish letters with a key to a compacted stream too, where they replace any newer value.
+    #[must_use]
+    pub fn overwriting(mut self) -> Self {
+        if let Some(request) = &mut self.request {
+            request.overwrites = true;
+        }
+        self
+    }
+
     /// The letters of the next part, which may have none. `None` at the end.
     ///
     /// # Errors
@@ -233,8 +258,22 @@ impl DeadLetters {
         self.go_on(response).map(Some)
     }
 
+    /// Marks the letters of the next part as handled, and returns their number. They stay in the dead letter stream.
+    /// `None` at the end.
+    ///
+    /// # Errors
+    /// As for [`Self::list_next`].
+    pub async fn discard_next(&mut self) -> Result<Option<u64>, QueueError> {
+        let Some(request) = self.request.clone() else { return Ok(None) };
+        let call = |mut it: QueuesClient, request| async move { it.discard_dead_letters(request).await };
+        let (response, _) = self.client.router().call_any(request, call).await?;
+        let count = response.discarded_count;
+        self.go_on(response)?;
+        Ok(Some(count))
+    }
+
     fn go_on(&mut self, response: v1::DeadLettersResponse) -> Result<Replayed, QueueError> {
-        let v1::DeadLettersResponse { letters, replayed_count, published_count, next } = response;
+        let v1::DeadLettersResponse { letters, replayed_count, published_count, next, .. } = response;
         let gone = letters.into_iter().map(dead_letter).collect::<Option<_>>().ok_or(QueueError::Malformed)?;
         self.request =
             self.request.take().zip(next).map(|(it, next)| v1::DeadLettersRequest { from: Some(next), ..it });
@@ -257,6 +296,22 @@ impl Client {
     /// When the queue or one of its streams does not exist, or a setting is wrong.
     pub async fn alter_queue(&self, name: &str, changes: QueueChanges) -> Result<QueueDefinition, QueueError> {
         self.put_queue(name, false, changes).await
+    }
+
+    /// Stops the deliveries of a queue. Its workers stay, and can settle the messages that they hold.
+    ///
+    /// # Errors
+    /// When there is no such queue, or the cluster is below feature level 17.
+    pub async fn pause_queue(&self, name: &str) -> Result<QueueDefinition, QueueError> {
+        self.alter_queue(name, QueueChanges::new().set("paused", "true")).await
+    }
+
+    /// Lets a paused queue deliver again.
+    ///
+    /// # Errors
+    /// When there is no such queue.
+    pub async fn resume_queue(&self, name: &str) -> Result<QueueDefinition, QueueError> {
+        self.alter_queue(name, QueueChanges::new().set("paused", "false")).await
     }
 
     async fn put_queue(&self, name: &str, creates: bool, changes: QueueChanges) -> Result<QueueDefinition, QueueError> {
@@ -323,7 +378,7 @@ impl Client {
         Ok(info(self.router().call_any(v1::SeekQueueRequest { queue: name.to_owned(), ..to }, call).await?.0))
     }
 
-    /// Begins to list or replay the dead letters of a queue.
+    /// Begins to list, replay or discard the dead letters of a queue.
     pub fn dead_letters(&self, queue: &str, filter: DeadLetterFilter) -> DeadLetters {
         let request = v1::DeadLettersRequest {
             queue: queue.to_owned(),
@@ -351,6 +406,9 @@ fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: 
         partition: PartitionId::from_wire(it.partition).unwrap_or_default(),
         oldest: Offset::new(it.oldest),
         backlog: it.backlog,
+        backlog_age: it.backlog_age_ms.map(Duration::from_millis),
+        blocked: it.blocked,
+        delayed: it.delayed,
         given: it.given,
         waiting: it.waiting,
         leaving: it.leaving,
@@ -366,7 +424,20 @@ fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: 
 }
 
 fn dead_letter(wire: v1::DescribedDeadLetter) -> Option<DeadLetter> {
-    let v1::DescribedDeadLetter { message, stream, partition, offset, tries, reason, error, is_replayed } = wire;
-    let (message, partition) = (received_message(message?)?, PartitionId::from_wire(partition)?);
-    Some(DeadLetter { message, stream, partition, offset: Offset::new(offset), tries, reason, error, is_replayed })
+    let v1::DescribedDeadLetter { message, stream, partition, offset, tries, reason, error, is_replayed, obstacle } =
+        wire;
+    let message = received_message(message?)?;
+    let partition = PartitionId::from_wire(partition)?;
+    let obstacle = if obstacle.is_empty() { None } else { Some(obstacle) };
+    Some(DeadLetter {
+        message,
+        stream,
+        partition,
+        offset: Offset::new(offset),
+        tries,
+        reason,
+        error,
+        is_replayed,
+        obstacle,
+    })
 }

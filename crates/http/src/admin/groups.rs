@@ -8,7 +8,7 @@ use liftbridge_gate::Need;
 use liftbridge_types::Offset;
 use serde::Serialize;
 
-use super::survey::{GroupKey, Survey, TotalLag};
+use super::survey::{GroupKey, LagTime, Survey, TotalLag};
 use super::{Page, allowed, is_found};
 use crate::context::Caller;
 use crate::parameters::Parameters;
@@ -33,7 +33,8 @@ struct ListedGroup {
     protocol: &'static str,
     member_count: usize,
     lag: u64,
-    lag_seconds: u64,
+    #[serde(flatten)]
+    lag_time: LagTime,
 }
 
 #[derive(Serialize)]
@@ -43,7 +44,8 @@ pub(super) struct DescribedGroup {
     /// Only Kafka's groups have one.
     state: Option<String>,
     lag: u64,
-    lag_seconds: u64,
+    #[serde(flatten)]
+    lag_time: LagTime,
     streams: BTreeSet<String>,
     member_count: usize,
     members: Vec<MemberRow>,
@@ -72,7 +74,8 @@ struct PartitionRow {
     position: Option<u64>,
     end: u64,
     lag: u64,
-    lag_seconds: u64,
+    #[serde(flatten)]
+    lag_time: LagTime,
     member: Option<String>,
 }
 
@@ -101,7 +104,7 @@ pub(super) async fn list(Caller { broker, gate }: &Caller, mut parameters: Param
         protocol: group.protocol,
         member_count: member_counts.get(group).copied().unwrap_or(0),
         lag: lag.messages,
-        lag_seconds: lag.behind_for.as_secs(),
+        lag_time: lag.time,
     });
     Ok(GroupList { count: lags.len(), groups, missing: survey.missing })
 }
@@ -209,7 +212,7 @@ pub(super) async fn describe(caller: &Caller, id: &str, mut parameters: Paramete
         position: lag.position.map(Offset::get),
         end: lag.end.get(),
         lag: lag.messages(),
-        lag_seconds: lag.behind_for.as_secs(),
+        lag_time: LagTime::of_group(lag),
         member: readers.get(&(lag.stream.as_str(), lag.partition.to_wire())).copied().cloned(),
     });
     let members = group.members.iter().take(MEMBERS_MAX).map(|member| {
@@ -223,7 +226,7 @@ pub(super) async fn describe(caller: &Caller, id: &str, mut parameters: Paramete
         protocol: group.protocol(),
         state: group.state.clone(),
         lag: total.messages,
-        lag_seconds: total.behind_for.as_secs(),
+        lag_time: total.time,
         streams: lags.iter().map(|lag| lag.stream.to_string()).collect(),
         member_count: group.members.len(),
         members: members.collect(),

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
 use liftbridge_auth::{Action, Kind, Resource};
 use liftbridge_broker::{PartitionDescription, PartitionUse, RATE_INTERVAL, ReportTopic, named_streams};
 use liftbridge_gate::Need;
@@ -11,8 +10,9 @@ use liftbridge_ingest_formats::time_text;
 use liftbridge_types::BrokerId;
 use serde::Serialize;
 
+use super::queues::QueueSurvey;
 use super::settings::SettingRow;
-use super::survey::{Survey, TotalLag, summed};
+use super::survey::{LagTime, Survey, TotalLag, summed};
 use super::{Page, allowed};
 use crate::context::Caller;
 use crate::parameters::Parameters;
@@ -70,7 +70,8 @@ struct ReaderRow {
     protocol: &'static str,
     /// `None` if it is not known.
     lag: Option<u64>,
-    lag_seconds: u64,
+    #[serde(flatten)]
+    lag_time: LagTime,
 }
 
 pub(super) async fn describe(
@@ -95,6 +96,9 @@ pub(super) async fn describe(
     let reported = details().flat_map(|of_server| &of_server.partitions);
     let uses = BTreeMap::from_iter(reported.map(|used| (used.partition, used.clone())));
     survey.note_uncounted(stream.partitions.len().saturating_sub(uses.len()));
+    if queues.iter().any(|queue| queue.lag.is_none()) {
+        survey.note_unmeasured_queues();
+    }
 
     let settings = if gate.may(Need::on(Action::FetchMetadata, name)) {
         broker.admin().stream_settings(&question, name).unwrap_or_default()
@@ -158,7 +162,7 @@ fn groups(survey: &Survey, caller: &Caller, stream: &str) -> Vec<ReaderRow> {
         id: group.id.to_owned(),
         protocol: group.protocol,
         lag: Some(lag.messages),
-        lag_seconds: lag.behind_for.as_secs(),
+        lag_time: lag.time,
     }));
     rows.sort_by_key(|row| Reverse(row.lag));
     rows.truncate(GROUPS_MAX);
@@ -169,17 +173,15 @@ async fn queues(caller: &Caller, stream: &str) -> Vec<ReaderRow> {
     let mut queues = caller.gate.list_queues(&caller.broker).unwrap_or_default();
     queues.retain(|queue| named_streams(queue).any(|name| name == stream));
     queues.truncate(QUEUES_MAX);
-    join_all(Vec::from_iter(queues.iter().map(|queue| queue_row(caller, queue.name.as_str(), stream)))).await
-}
-
-/// The lag of a queue is the messages that are not done.
-async fn queue_row(caller: &Caller, queue: &str, stream: &str) -> ReaderRow {
-    let mut row = ReaderRow { id: queue.to_owned(), protocol: "queue", lag: None, lag_seconds: 0 };
-    if let Ok(described) = caller.gate.describe_queue(&caller.broker, queue).await {
-        let own = || described.partitions.iter().filter(|partition| partition.stream.as_str() == stream);
-        row.lag =
-            own().map(|partition| Some(partition.backlog?.saturating_add(partition.progress.pending_count()))).sum();
-        row.lag_seconds = own().map(|partition| partition.pending_for.as_secs()).max().unwrap_or_default();
-    }
-    row
+    let survey = QueueSurvey::take(caller, &queues).await;
+    let rows = queues.iter().map(|queue| {
+        let figures = survey.figures(queue, stream);
+        ReaderRow {
+            id: queue.name.to_string(),
+            protocol: "queue",
+            lag: figures.lag(),
+            lag_time: LagTime::of_backlog(figures.backlog_seconds),
+        }
+    });
+    rows.collect()
 }

@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
 use liftbridge_auth::{Action, Authorized, Resource};
-use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription};
+use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription, named_streams};
 use liftbridge_gate::Need;
 use liftbridge_types::{DescribedSetting, StreamSetting};
 use serde::Serialize;
 
+use super::queues::QueueSurvey;
 use super::stream_description::unusual_state;
 use super::survey::{Survey, TotalLag};
 use super::{Page, is_found};
@@ -41,9 +42,16 @@ struct Figures {
     bytes: u64,
     /// Messages per second.
     rate: f64,
+    /// Queues count as groups.
     group_count: usize,
-    /// The worst lag of a group. `None` if the stream has no group.
+    /// The worst lag of a group. `None` if the stream has no group whose lag is known.
     lag: Option<u64>,
+}
+
+/// A stream while the list is sorted.
+struct Row<'a> {
+    stream: &'a StreamDescription,
+    figures: Figures,
 }
 
 /// The order of the list. Figures come with the greatest first.
@@ -89,17 +97,54 @@ pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<
     survey.note_uncounted(partitions.filter(|partition| partition.leader.is_none() && !partition.paused).count());
 
     let figures = figures_by_stream(&survey, caller);
-    let figures_of = |stream: &StreamDescription| figures.get(stream.name.as_str()).copied().unwrap_or_default();
+    let mut rows = Vec::from_iter(
+        streams
+            .iter()
+            .map(|stream| Row { stream, figures: figures.get(stream.name.as_str()).copied().unwrap_or_default() }),
+    );
     match order {
         // The broker lists them so.
         Order::Name => {}
-        Order::Messages => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).messages)),
-        Order::Size => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).bytes)),
-        Order::Rate => streams.sort_by(|one, other| figures_of(other).rate.total_cmp(&figures_of(one).rate)),
-        Order::Lag => streams.sort_by_cached_key(|stream| Reverse(figures_of(stream).lag)),
+        Order::Messages => rows.sort_by_key(|row| Reverse(row.figures.messages)),
+        Order::Size => rows.sort_by_key(|row| Reverse(row.figures.bytes)),
+        Order::Rate => rows.sort_by(|one, other| other.figures.rate.total_cmp(&one.figures.rate)),
+        Order::Lag => {
+            add_queues(caller, &mut rows, &mut survey).await?;
+            rows.sort_by_key(|row| Reverse(row.figures.lag));
+        }
     }
-    let rows = page.rows(&streams, |stream| listed(broker, &question, stream, figures_of(stream)));
-    Ok(StreamList { count: streams.len(), streams: rows, missing: survey.missing })
+    let mut rows = page.rows(rows, |row| row);
+    // Each queue has to be asked, so the other orders ask only those of the page.
+    if !matches!(order, Order::Lag) {
+        add_queues(caller, &mut rows, &mut survey).await?;
+    }
+    let shown = rows.iter().map(|row| listed(broker, &question, row.stream, row.figures)).collect();
+    Ok(StreamList { count: streams.len(), streams: shown, missing: survey.missing })
+}
+
+/// Counts the queues that read these streams among their groups.
+async fn add_queues(caller: &Caller, rows: &mut [Row<'_>], survey: &mut Survey) -> Result<(), Refusal> {
+    let mut by_stream = HashMap::new();
+    for row in rows {
+        by_stream.insert(row.stream.name.as_str(), &mut row.figures);
+    }
+    let mut queues = caller.gate.list_queues(&caller.broker)?;
+    queues.retain(|queue| named_streams(queue).any(|stream| by_stream.contains_key(stream)));
+    let described = QueueSurvey::take(caller, &queues).await;
+    let mut lacks_lags = false;
+    for queue in &queues {
+        for stream in named_streams(queue) {
+            let Some(figures) = by_stream.get_mut(stream) else { continue };
+            let lag = described.figures(queue, stream).lag();
+            figures.group_count += 1;
+            figures.lag = figures.lag.max(lag);
+            lacks_lags |= lag.is_none();
+        }
+    }
+    if lacks_lags {
+        survey.note_unmeasured_queues();
+    }
+    Ok(())
 }
 
 /// Adds up the reports. Each partition counts once, because only its leader reports it.

@@ -1,12 +1,12 @@
 //! The reports of all servers about one topic, and what they lack.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized, Resource};
 use liftbridge_broker::{Broker, GroupLag, ReportTopic, ServerReport};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_types::BrokerId;
+use serde::Serialize;
 
 /// No server knows all figures: a leader has those of its partitions, and a coordinator those of its groups.
 pub(crate) struct Survey {
@@ -27,7 +27,25 @@ pub(super) struct GroupKey<'a> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct TotalLag {
     pub(super) messages: u64,
-    pub(super) behind_for: Duration,
+    pub(super) time: LagTime,
+}
+
+/// The age of the oldest message that waits. Programs rely on a number, so a second field says that it is unknown.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(super) struct LagTime {
+    lag_seconds: u64,
+    /// Whether the seconds are only a lower bound.
+    lag_time_unknown: bool,
+}
+
+impl LagTime {
+    pub(super) fn of_group(lag: &GroupLag) -> Self {
+        Self { lag_seconds: lag.behind_for.as_secs(), lag_time_unknown: lag.is_age_unknown }
+    }
+
+    pub(super) fn of_backlog(seconds: Option<u64>) -> Self {
+        Self { lag_seconds: seconds.unwrap_or(0), lag_time_unknown: seconds.is_none() }
+    }
 }
 
 impl Survey {
@@ -59,6 +77,11 @@ impl Survey {
         }
     }
 
+    /// Notes that the lag of a queue is not known.
+    pub(super) fn note_unmeasured_queues(&mut self) {
+        self.missing.push("The lags of some queues are missing: the list of queues says why.".to_owned());
+    }
+
     pub(crate) fn each(&self) -> impl Iterator<Item = &ServerReport> {
         self.reports.iter().map(|(_, report)| &**report)
     }
@@ -75,7 +98,8 @@ impl Survey {
 impl TotalLag {
     pub(super) fn add(&mut self, lag: &GroupLag) {
         self.messages = self.messages.saturating_add(lag.messages());
-        self.behind_for = self.behind_for.max(lag.behind_for);
+        self.time.lag_seconds = self.time.lag_seconds.max(lag.behind_for.as_secs());
+        self.time.lag_time_unknown |= lag.is_age_unknown;
     }
 
     pub(super) fn by_group<'a>(lags: impl IntoIterator<Item = &'a GroupLag>) -> BTreeMap<GroupKey<'a>, Self> {

@@ -16,14 +16,14 @@ use tokio::time::{Instant, timeout};
 
 use super::call::{Call, failed, read, unknown};
 use super::{access, backups, queues};
-use crate::publish::partition_of_key;
+use crate::publish::{encode_message, partition_of_key};
 use crate::refusal::Refusal;
 
 /// The most bytes of a request, besides its message.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A stream, a server, a queue or a backup, and the state that it should get.
+/// A stream, a server or a backup, and the state that it should get.
 #[derive(Deserialize)]
 struct Switch {
     name: String,
@@ -39,12 +39,14 @@ struct Written {
     headers: Vec<(String, String)>,
     value: String,
     waits_for_all: bool,
+    /// Whether the value is JSON for the stream's schema, if it has one. A stored message is sent again as it is.
+    #[serde(default)]
+    encodes: bool,
 }
 
 pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Value, Refusal> {
     match name {
         "publish" => return publish(call, body).await,
-        "replay" => return queues::replay(call, read(body, REQUEST_BYTES_MAX).await?).await,
         "move-queue" => return queues::move_queue(call, read(body, REQUEST_BYTES_MAX).await?).await,
         "access" => return access::change(call, read(body, REQUEST_BYTES_MAX).await?).await,
         _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
@@ -57,7 +59,6 @@ async fn switch(call: &Call<'_>, what: &str, Switch { name, on }: Switch) -> Res
     match what {
         "backup" => backups::create(call, &name).await,
         "delete-backup" => backups::delete(call, &name).await,
-        "delete-queue" => Ok(caller.remove_queue(broker, &name).await?),
         "pause" => {
             let pause = PauseStream { name, partitions: Vec::new(), resume_all: false };
             caller.change(pause, |it| broker.streams().pause_stream(it)).await?.map_err(failed)
@@ -78,11 +79,18 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
     let written: Written = read(body, 2 * console.api.message_bytes_max + REQUEST_BYTES_MAX).await?;
     let bytes = |text: &String| STANDARD.decode(text).map(Bytes::from).map_err(failed);
     let header = |(name, value): &(String, String)| Ok(Header { name: name.clone().into(), value: bytes(value)? });
-    let message = Message {
+    let mut message = Message {
         key: written.key.as_ref().map(bytes).transpose()?,
         value: bytes(&written.value)?,
         headers: written.headers.iter().map(header).collect::<Result<_, Refusal>>()?,
     };
+    // An empty value is a tombstone.
+    if written.encodes
+        && !message.value.is_empty()
+        && let Some(checker) = broker.schemas().dry_run_checker(&stream, caller.owner())
+    {
+        message = Box::pin(encode_message(checker, broker.schemas().is_outside(), message)).await?;
+    }
     let partition = written.partition.or_else(|| partition_of_key(&message, &stream)).unwrap_or_default();
     let policy = if written.waits_for_all { AckPolicy::All } else { AckPolicy::Leader };
     caller.wait_for_turn(Limit::Produce, message.payload_bytes() as u64, Some(ACK_TIMEOUT)).await?;

@@ -11,7 +11,7 @@ use liftbridge_ingest_formats::{
 };
 use liftbridge_listener::StoredContext;
 use liftbridge_schemas::EncoderChoice;
-use liftbridge_types::{AckPolicy, Header, TIME_TO_LIVE_HEADER, time_to_live};
+use liftbridge_types::{AckPolicy, DELAY_HEADER, DELIVER_AT_HEADER, Header, TIME_TO_LIVE_HEADER, time_to_live};
 
 use super::held::HeldBody;
 use super::idempotency::Idempotency;
@@ -113,6 +113,7 @@ impl Plan {
                 .map(|_| header(TIME_TO_LIVE_HEADER, text.as_bytes()))
         };
         options.headers.extend(parameters.value("ttl", "seconds, a duration such as `1h30m`, or `never`", ttl)?);
+        options.headers.extend(delay_headers(&mut parameters, head)?);
         match parameters.left_over() {
             Some(_) if is_format_guessed => Err(unknown_format("the request names no format")),
             Some(name) => {
@@ -165,6 +166,19 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// The headers for all messages that the request's parameters or its own headers ask for. The broker's rules check
+/// them.
+fn delay_headers(parameters: &mut Parameters, head: &Parts) -> Result<Vec<Header>, Refusal> {
+    let mut headers = Vec::new();
+    for (parameter, name) in [("delay", DELAY_HEADER), ("deliver_at", DELIVER_AT_HEADER)] {
+        parameters.add_header(parameter, &head.headers, name)?;
+        // The other headers of this API have the prefix, and a delay that is overlooked runs a job early.
+        parameters.add_header(parameter, &head.headers, &format!("X-{name}"))?;
+        headers.extend(parameters.text(parameter).map(|text| header(name, text.as_bytes())));
+    }
+    Ok(headers)
 }
 
 /// The value of `Content-Type`, in lower case.

@@ -1,6 +1,6 @@
-//! Chooses the partition of each row.
+//! Chooses the partition of each row. A row is bad if the stream lacks its partition, or would refuse its delay.
 
-use liftbridge_broker::StreamOutline;
+use liftbridge_broker::{Broker, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, Parser, Row};
 use liftbridge_listener::StoredContext;
 use liftbridge_types::Message;
@@ -10,6 +10,7 @@ use crate::refusal::{Code, Refusal};
 /// The partitions for the rows of one request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Routing<'a> {
+    pub(super) broker: &'a Broker,
     pub(super) stream: &'a StreamOutline,
     /// The partition that the request names for all its rows.
     pub(super) named: Option<u32>,
@@ -30,6 +31,9 @@ impl Routing<'_> {
     #[inline]
     pub(super) fn route(&self, row: Result<Row, BadRow>, parser: &mut Parser) -> Result<(u32, Message), BadRow> {
         row.and_then(|Row { mut message, partition }| {
+            if let Err(error) = self.broker.publishing().dry_run_delay(self.stream.name.as_str(), &message) {
+                return Err(parser.refuse_last(error.to_string()));
+            }
             self.context.0.add_to(&mut message, self.context.1);
             let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
             match (partition.unwrap_or(self.keyless), self.stream.partition_count) {

@@ -3,12 +3,22 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_broker::{Decoding, Record};
 use liftbridge_pool::{Claim, TimeSlice};
 use liftbridge_schemas::Decoded;
+use tokio::time::{Instant, timeout_at};
 
 use crate::context::Caller;
+use crate::refusal::Refusal;
+
+/// An answer about a queue is full when its decoded values have this size.
+const DECODED_BYTES_TARGET: usize = 1024 * 1024;
+
+/// How long it waits for its first decoded value, and for the further ones. The locks of a take are running meanwhile.
+const FIRST_VALUE_TIME_MAX: Duration = Duration::from_secs(10);
+const FURTHER_VALUES_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// A value as JSON, or why it has none. `None` for a tombstone.
 pub(crate) type DecodedJson = Option<Result<Decoded, String>>;
@@ -84,4 +94,44 @@ impl<T: Output> Outputs<T> {
             }
         }
     }
+}
+
+/// A message, and the stream whose schema it has.
+pub(crate) struct StreamRecord<'a> {
+    pub(crate) stream: &'a str,
+    pub(crate) record: &'a Record,
+}
+
+#[derive(Default)]
+pub(crate) struct DecodedValues {
+    pub(crate) values: Vec<DecodedJson>,
+    memory: Vec<Claim>,
+}
+
+/// The values of as many of the first messages as fit into one answer.
+pub(crate) async fn decode_first(
+    caller: &Caller,
+    messages: &[StreamRecord<'_>],
+    memory: &Claim,
+    decode: fn(&Decoding, &Record) -> DecodedJson,
+) -> Result<DecodedValues, Refusal> {
+    let mut decoded = DecodedValues::default();
+    let mut deadline = Instant::now() + FIRST_VALUE_TIME_MAX;
+    while let rest @ [next, ..] = &messages[decoded.values.len()..]
+        && let Some(bytes_target) = DECODED_BYTES_TARGET.checked_sub(decoded.memory.iter().map(Claim::size).sum())
+    {
+        let stream = next.stream;
+        let records = rest.iter().take_while(|it| it.stream == stream).map(|it| it.record.clone()).collect();
+        let step = DecodeStep { caller, stream, records, memory: memory.another(), bytes_target };
+        match timeout_at(deadline, step.run(decode)).await {
+            Ok(outputs) => {
+                decoded.values.extend(outputs.each);
+                decoded.memory.push(outputs.memory);
+            }
+            Err(_) if decoded.values.is_empty() => return Err(memory.refuse().into()),
+            Err(_) => break,
+        }
+        deadline = deadline.min(Instant::now() + FURTHER_VALUES_TIME_MAX);
+    }
+    Ok(decoded)
 }

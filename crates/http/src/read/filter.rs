@@ -10,7 +10,7 @@ use liftbridge_types::Timestamp;
 use memchr::memmem;
 
 use super::condition::{Condition, lower_case};
-use super::decoder::Output;
+use super::decoder::{DecodedJson, Output};
 use crate::context::Caller;
 use crate::refusal::Refusal;
 
@@ -123,9 +123,14 @@ impl DecodedValue {
 }
 
 impl Match {
-    /// A message that is not decoded.
-    pub(crate) fn plain(record: Record) -> Self {
-        Self { record, decoded: DecodedValue::Nothing, _memory: None }
+    /// A message whose memory the caller has claimed.
+    pub(crate) fn new(record: Record, decoded: DecodedJson) -> Self {
+        let decoded = match decoded {
+            Some(Ok(decoded)) => DecodedValue::Schema(decoded),
+            Some(Err(reason)) => DecodedValue::Failed(reason),
+            None => DecodedValue::Nothing,
+        };
+        Self { record, decoded, _memory: None }
     }
 
     /// Makes a row or a view of it. That parses its JSON again and again, so a large one goes to the compute pool.

@@ -27,9 +27,13 @@ pub(crate) enum Values {
 
 impl Values {
     pub(crate) fn of(parameters: &mut Parameters) -> Result<Self, Refusal> {
+        Ok(Self::given(parameters)?.unwrap_or(Self::Text))
+    }
+
+    pub(crate) fn given(parameters: &mut Parameters) -> Result<Option<Self>, Refusal> {
         let all = [("text", Self::Text), ("json", Self::Json), ("decoded", Self::Decoded)];
         let named = |text: &str| all.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, it)| *it);
-        Ok(parameters.value("values", "`text`, `json` or `decoded`", named)?.unwrap_or(Self::Text))
+        parameters.value("values", "`text`, `json` or `decoded`", named)
     }
 }
 

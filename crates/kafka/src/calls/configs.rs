@@ -227,7 +227,8 @@ pub(super) async fn list_resources(
         client.listed_topics().unwrap_or_default().into_iter().map(|stream| (TOPIC, stream.name.as_str().to_owned()));
     let brokers = client.nodes().all.into_iter().map(|node| (BROKER, node.number.to_string()));
     let queues = client.caller.list_queues(client.broker()).unwrap_or_default().into_iter();
-    let groups = queues.filter(|queue| !queue.texts().is_empty()).map(|queue| (GROUP, queue.name.to_string()));
+    let groups =
+        queues.filter(|queue| queue.texts_of_clients().next().is_some()).map(|queue| (GROUP, queue.name.to_string()));
     let wanted = topics.chain(brokers).chain(groups).filter(|(kind, _)| is_wanted(*kind));
     let config_resources =
         wanted.map(|(resource_type, resource_name)| ConfigResource { resource_name, resource_type }).collect();

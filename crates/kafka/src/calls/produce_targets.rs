@@ -87,6 +87,7 @@ impl ProduceOptions {
         let publisher =
             until(cost.end, opening).await?.without_others().with_grants(self.grants.clone().unwrap_or_default());
         let publisher = if self.is_second_generation() { publisher } else { publisher.only_in_added_partitions() };
+        let publisher = if self.acks == 0 { publisher.unanswered() } else { publisher };
         Ok(Target { topic, publisher })
     }
 

@@ -46,6 +46,7 @@ async fn offsets_of(
     let mut known = BTreeMap::<_, BTreeMap<_, _>>::new();
     for QueuePartition { stream, progress, backlog, .. } in described {
         let partition_index = progress.head.id.stream_partition.partition.to_wire();
+        // A delayed message counts only when it is due. Alerts and autoscalers take the lag for work that can be done.
         let lag = backlog.and_then(|backlog| i64::try_from(backlog + progress.pending_count()).ok()).unwrap_or(-1);
         let start_offset = kafka_offset(progress.oldest);
         let leader_epoch = kafka_epoch(progress.head.leader_epoch);

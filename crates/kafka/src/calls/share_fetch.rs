@@ -14,7 +14,7 @@ use liftbridge_gate::Need;
 use liftbridge_kafka_codec::messages::share_acknowledge as acknowledge;
 use liftbridge_kafka_codec::messages::share_fetch::{AcquiredRecords, PartitionData, Request, Response, TopicResponse};
 use liftbridge_kafka_codec::{ErrorCode, Records, Uuid};
-use liftbridge_queues::{Delivery, LeaveReason, QueueError, Settlement, TakeLimits, Verdict};
+use liftbridge_queues::{Delivery, LeaveReason, QueueError, TakeLimits};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::Failure;
@@ -139,15 +139,25 @@ async fn take(
     // As with Kafka, the first response has one partition. So members that start together each get some records.
     let is_first_response = request.share_session_epoch == OPEN_EPOCH;
     let only = if is_first_response { deliveries.first().map(|first| first.stream_partition) } else { None };
-    let goes_back =
-        |delivery: &mut Delivery| !may_have(delivery) || only.is_some_and(|only| only != delivery.stream_partition);
-    for Delivery { stream_partition, offsets, serial, .. } in deliveries.extract_if(.., goes_back) {
-        let release = |offsets| Settlement { stream_partition, offsets, serial, verdict: Verdict::Release };
-        drop(session.worker.settle(&Vec::from_iter(offsets.into_iter().map(release))));
-    }
-    client.fetched.owe(deliveries.iter().map(|delivery| delivery.uncompressed_bytes() as u64).sum());
     deliveries.sort_by_key(|delivery| (delivery.stream_partition, delivery.batch.header().base_offset));
-    Ok(deliveries)
+    let mut kept = Vec::new();
+    for delivery in deliveries {
+        let is_chosen = only.is_none_or(|only| only == delivery.stream_partition);
+        if is_chosen && may_have(&delivery) && kept.last().is_none_or(|before| follows(before, &delivery)) {
+            kept.push(delivery);
+        } else {
+            session.worker.release(&[delivery]);
+        }
+    }
+    client.fetched.owe(kept.iter().map(|delivery| delivery.uncompressed_bytes() as u64).sum());
+    Ok(kept)
+}
+
+/// A delivery can lie in a hole of another one. Clients expect ascending offsets, and would acknowledge its records as
+/// gaps without processing them.
+fn follows(before: &Delivery, delivery: &Delivery) -> bool {
+    before.stream_partition != delivery.stream_partition
+        || before.batch.header().end_offset() <= delivery.batch.header().base_offset
 }
 
 /// Records that cannot be converted are left out. Their locks end, and they count as failed.

@@ -1,22 +1,23 @@
 //! Copies the positions of groups, cursors and queues to mirrors.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
-use liftbridge_broker::{CommittedOffsets, PositionKind, Positions};
+use liftbridge_broker::{CommittedOffsets, PositionKind, Positions, QueueDefinition};
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, PositionsRequest};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{PartitionId, StreamId, matches_name};
+use liftbridge_types::{Offset, PartitionId, StreamId, matches_name};
 use prost::Message;
 use tokio::time::Instant;
 
 use super::{LinkController, StatusEntries};
 use crate::Links;
 use crate::facts::Note;
-use crate::rules::positions::{Offsets, OwnPositions, capped, changed, copy_mode};
+use crate::rules::positions::{OwnPositions, capped, capped_queue, changed, changed_queue, copy_mode};
 use crate::rules::roles::OWN_GROUPS_MAX;
-use crate::source::{group_name, kind_name, positions_from_wire};
+use crate::source::{group_name, kind_name, positions_from_wire, positions_request};
 use crate::state::{CopyStatus, waiting};
 use crate::stored::Stream;
 
@@ -46,10 +47,31 @@ pub(super) struct PositionSync {
     is_synced: bool,
     /// When positions were last copied without an error.
     at: Option<Instant>,
-    /// When the positions of a queue were last stored.
+    /// Whether `theirs` were asked for with the states of the queues.
+    has_states: bool,
+    /// When the positions of a queue were last stored, or states were last asked for.
     queues_at: Option<Instant>,
-    /// The groups that have members here, by stream.
-    active_groups: BTreeSet<(String, String)>,
+    /// The queues as they were last stored, so that the same states are not written again.
+    stored_queues: BTreeMap<GroupInStream, QueueDefinition>,
+    obstacles: BTreeMap<GroupInStream, Obstacle>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GroupInStream {
+    /// A reset gives a mirror a new id, under which its queues have no states.
+    stream_id: StreamId,
+    /// Its name here.
+    stream: String,
+    /// See [`label`].
+    group: String,
+}
+
+/// Why a group is not copied, or not all of it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    HasMembers,
+    NeedsUpgrade,
+    MemoryFull,
 }
 
 /// The positions of one mirror in one round.
@@ -58,8 +80,14 @@ struct MirrorPositions<'a> {
     source: &'a str,
     own: Vec<&'a Positions>,
     logs: &'a Logs,
-    /// Whether queues are due in this round.
-    takes_queues: bool,
+    queues: Queues,
+}
+
+/// Whether a round stores queues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Queues {
+    Due,
+    Later,
 }
 
 /// A group as `KIND/NAME`, which is its form in the status and in the metadata.
@@ -77,8 +105,13 @@ impl LinkController {
     ) -> Result<(), CopyStatus> {
         let is_due = mode == SyncMode::EndOfSwitch || self.positions.at.is_none_or(|at| at.elapsed() >= INTERVAL);
         let outcome = if is_due { self.copy_changed(streams, mode).await } else { Ok(()) };
-        for (stream, group) in &self.positions.active_groups {
-            Note::GroupHasMembers { group }.add_to(entries.of(stream));
+        for (GroupInStream { stream, group, .. }, obstacle) in &self.positions.obstacles {
+            let note = match obstacle {
+                Obstacle::HasMembers => Note::GroupHasMembers { group },
+                Obstacle::NeedsUpgrade => Note::QueueNeedsUpgrade { group },
+                Obstacle::MemoryFull => Note::QueueMemoryFull { group },
+            };
+            note.add_to(entries.of(stream));
         }
         outcome
     }
@@ -115,28 +148,28 @@ impl LinkController {
 
         let names = Vec::from_iter(mirrors.iter().map(|(_, source)| source.clone()));
         if names != self.positions.request.streams {
-            self.positions.request = PositionsRequest { streams: names, known_digest: None };
-            self.positions.active_groups = BTreeSet::new();
+            self.positions.request = positions_request(names);
+            self.positions.obstacles.clear();
         }
+        let ids = BTreeSet::from_iter(mirrors.iter().map(|(own, _)| own.agreed.id));
+        self.positions.stored_queues.retain(|key, _| ids.contains(&key.stream_id));
         if mirrors.is_empty() {
             return Ok(());
         }
 
-        let request = self.positions.request.clone();
-        let answer = self.remote.ask(|it| it.positions(request)).await?;
+        self.ask_source(self.positions.request.clone()).await?;
+        let queues = self.ask_for_queues(mode).await?;
         let own = self.links.all_positions(&mirrors.iter().map(|(own, _)| own.name().to_owned()).collect()).await?;
         let copied = &mut self.positions;
         if copied.own != own {
+            let groups = BTreeSet::from_iter(own.iter().map(label));
+            copied.stored_queues.retain(|key, _| groups.contains(&key.group));
             copied.own = own;
-            copied.is_synced = false;
-        }
-        if copied.request.known_digest.replace(answer.digest) != Some(answer.digest) {
-            copied.theirs = answer.groups.into_iter().filter_map(positions_from_wire).collect();
             copied.is_synced = false;
         }
 
         if !copied.is_synced
-            && let Err(status) = self.store_all(&mirrors, mode).await
+            && let Err(status) = self.store_all(&mirrors, mode, queues).await
         {
             self.positions.is_synced = false;
             return Err(status);
@@ -145,9 +178,44 @@ impl LinkController {
         Ok(())
     }
 
+    async fn ask_source(&mut self, request: PositionsRequest) -> Result<(), CopyStatus> {
+        let PositionsRequest { known_digest, with_states, .. } = request;
+        let answer = self.remote.ask(|it| it.positions(request)).await?;
+        if known_digest != Some(answer.digest) {
+            let copied = &mut self.positions;
+            copied.request.known_digest = Some(answer.digest);
+            copied.theirs = answer.groups.into_iter().filter_map(positions_from_wire).collect();
+            copied.has_states = with_states;
+            copied.is_synced = false;
+        }
+        Ok(())
+    }
+
+    /// States can be large, so they travel only in a round that stores queues.
+    async fn ask_for_queues(&mut self, mode: SyncMode) -> Result<Queues, CopyStatus> {
+        let copied = &mut self.positions;
+        if mode == SyncMode::Periodic && copied.queues_at.is_some_and(|at| at.elapsed() <= QUEUE_INTERVAL) {
+            return Ok(Queues::Later);
+        }
+        let has_queues = copied.theirs.iter().any(|group| group.kind == PositionKind::Queue);
+        if has_queues && !copied.has_states && self.links.local().has_delays_level() {
+            let request = PositionsRequest { known_digest: None, with_states: true, ..copied.request.clone() };
+            let outcome = self.ask_source(request).await;
+            // Also after a failure, so that the next rounds copy the other positions.
+            self.positions.queues_at = Some(Instant::now());
+            outcome?;
+        }
+        Ok(Queues::Due)
+    }
+
     /// Stores the source's positions in those partitions of the mirrors that agree with the source. Each mirror comes
     /// with its name in the source.
-    async fn store_all(&mut self, mirrors: &[(&Stream, String)], mode: SyncMode) -> Result<(), CopyStatus> {
+    async fn store_all(
+        &mut self,
+        mirrors: &[(&Stream, String)],
+        mode: SyncMode,
+        queues: Queues,
+    ) -> Result<(), CopyStatus> {
         let own = self.positions.own.clone();
         let read = mirrors.iter().filter(|(_, source)| self.positions.theirs.iter().any(|it| it.stream == *source));
         let partitions = self.links.in_sync_partitions(read.map(|(own, _)| *own).collect(), mode).await;
@@ -162,14 +230,13 @@ impl LinkController {
             }
         }
 
-        let takes_queues =
-            mode == SyncMode::EndOfSwitch || self.positions.queues_at.is_none_or(|at| at.elapsed() > QUEUE_INTERVAL);
         self.positions.is_synced = true;
-        self.positions.active_groups = BTreeSet::new();
+        // Only a round that stores queues finds out whether they fit.
+        self.positions.obstacles.retain(|_, it| *it == Obstacle::MemoryFull && queues == Queues::Later);
         for (stream, source) in mirrors {
             let own = Vec::from_iter(own.iter().filter(|it| it.stream == stream.name()));
             self.save_own_groups(stream, &own).await?;
-            self.store(MirrorPositions { stream, source, own, logs: &logs, takes_queues }).await?;
+            self.store(MirrorPositions { stream, source, own, logs: &logs, queues }).await?;
         }
         Ok(())
     }
@@ -177,7 +244,7 @@ impl LinkController {
     /// Stores the positions of the groups that `--groups` chooses. A group with members here is left alone.
     async fn store(
         &mut self,
-        MirrorPositions { stream, source, own, logs, takes_queues }: MirrorPositions<'_>,
+        MirrorPositions { stream, source, own, logs, queues }: MirrorPositions<'_>,
     ) -> Result<(), CopyStatus> {
         let links = &self.links;
         let copied = &mut self.positions;
@@ -189,26 +256,45 @@ impl LinkController {
         let own = BTreeMap::from_iter(own.into_iter().map(|group| ((group.kind, &group.name), group)));
         for theirs in copied.theirs.iter().filter(|group| group.stream == source && is_chosen(group)) {
             let own = own.get(&(theirs.kind, &theirs.name)).copied();
-            let is_queue = theirs.kind == PositionKind::Queue;
+            let key =
+                GroupInStream { stream_id: stream.agreed.id, stream: stream.name().to_owned(), group: label(theirs) };
             let may_have_moved = stored.was_source && !stored.own_groups.contains(&label(theirs));
             let own_positions = if may_have_moved { OwnPositions::FollowMovedGroup } else { OwnPositions::Keep };
             let Some(terms) = copy_mode(theirs, own, own_positions) else { continue };
             if own.is_some_and(|group| group.has_members) {
-                copied.active_groups.insert((stream.name().to_owned(), label(theirs)));
+                copied.obstacles.insert(key, Obstacle::HasMembers);
+                continue;
+            }
+            if theirs.queue.needs_delays_level() && !links.local().has_delays_level() {
+                copied.obstacles.insert(key, Obstacle::NeedsUpgrade);
                 continue;
             }
 
-            let offsets = capped_to_local_logs(stream, theirs, logs);
-            copied.is_synced &= offsets == theirs.offsets;
+            let log_of = |partition| local_log(stream, theirs.kind, logs, partition);
+            let wanted =
+                Positions { offsets: capped(theirs, log_of), queue: capped_queue(theirs, log_of), ..theirs.clone() };
+            copied.is_synced &= wanted == *theirs;
+            if theirs.kind != PositionKind::Queue {
+                if let Some(changed) = changed(wanted, own) {
+                    links.local().store_positions(&self.link.name, &stream.agreed, &changed, terms).await?;
+                }
+                continue;
+            }
 
             // A queue begins anew at the stored positions, so it needs those of all partitions at once.
-            if is_queue && (!takes_queues || offsets.len() < theirs.offsets.len()) {
+            if queues == Queues::Later || wanted.offsets.len() < theirs.offsets.len() {
                 copied.is_synced = false;
-            } else if let Some(changed) = changed(Positions { offsets, ..theirs.clone() }, own) {
-                links.local().store_positions(&self.link.name, &stream.agreed, &changed, terms).await?;
-                if is_queue {
-                    copied.queues_at = Some(Instant::now());
-                }
+                continue;
+            }
+            let Some(wanted) = changed_queue(wanted, own, copied.stored_queues.get(&key)) else { continue };
+            copied.stored_queues.remove(&key);
+            links.local().store_positions(&self.link.name, &stream.agreed, &wanted, terms).await?;
+            copied.queues_at = Some(Instant::now());
+            if let Some(obstacle) = links.store_states(stream, &wanted).await? {
+                copied.obstacles.insert(key, obstacle);
+                copied.is_synced = false;
+            } else {
+                copied.stored_queues.insert(key, wanted.queue);
             }
         }
         Ok(())
@@ -216,11 +302,28 @@ impl LinkController {
 }
 
 impl Links {
+    /// Adds its states to a queue that has just begun anew. Until then, and after a failure, it has only its positions.
+    async fn store_states(&self, stream: &Stream, queue: &Positions) -> Result<Option<Obstacle>, CopyStatus> {
+        if queue.queue.states.is_empty() || !self.local().has_delays_level() {
+            return Ok(None);
+        }
+        let Some(id) = self.local().store_queue_states(&stream.agreed, queue).await? else {
+            return Ok(Some(Obstacle::MemoryFull));
+        };
+        let leaders = stream.agreed.partitions.iter().filter_map(|it| it.leader.clone()).collect();
+        let question = LinkQuestion { replaced_queue: Some(id), ..LinkQuestion::default() };
+        if self.local().ask(&leaders, question.encode_to_vec().into()).await.contains(&None) {
+            return Err(waiting("the leader of a partition here does not answer"));
+        }
+        Ok(None)
+    }
+
     /// The partitions whose logs agree with the source now. In a log that has parted, the source's positions would
     /// point at other messages.
     async fn in_sync_partitions(&self, mirrors: Vec<&Stream>, mode: SyncMode) -> BTreeSet<(StreamId, PartitionId)> {
         let leaders = mirrors.iter().flat_map(|it| &it.agreed.partitions).filter_map(|it| it.leader.clone()).collect();
-        let question = LinkQuestion { mirrors: mirrors.iter().map(|it| it.agreed.id.get()).collect(), positions: None };
+        let question =
+            LinkQuestion { mirrors: mirrors.iter().map(|it| it.agreed.id.get()).collect(), ..LinkQuestion::default() };
         let answers = self.local().ask(&leaders, question.encode_to_vec().into()).await;
         let found = answers.into_iter().filter_map(|it| LinkAnswer::decode(it?).ok()).flat_map(|it| it.in_step);
         let found = found.filter_map(|it| Some((StreamId::new(it.stream_id), PartitionId::new(it.partition)?)));
@@ -231,13 +334,11 @@ impl Links {
 }
 
 /// A cursor stops at the last message here. Kafka's groups and queues also pass the empty offsets behind that.
-fn capped_to_local_logs(stream: &Stream, theirs: &Positions, logs: &Logs) -> Offsets {
-    capped(theirs, |partition| {
-        let log = logs.get(&(stream.agreed.id, PartitionId::new(partition)?))?;
-        let end = match theirs.kind {
-            PositionKind::Cursor => log.visible_end,
-            PositionKind::Kafka | PositionKind::Queue => log.decided_end.max(log.visible_end),
-        };
-        Some(log.start..end)
-    })
+fn local_log(stream: &Stream, kind: PositionKind, logs: &Logs, partition: u32) -> Option<Range<Offset>> {
+    let log = logs.get(&(stream.agreed.id, PartitionId::new(partition)?))?;
+    let end = match kind {
+        PositionKind::Cursor => log.visible_end,
+        PositionKind::Kafka | PositionKind::Queue => log.decided_end.max(log.visible_end),
+    };
+    Some(log.start..end)
 }

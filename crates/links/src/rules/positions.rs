@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use liftbridge_broker::{PositionCopy, PositionKind, Positions};
+use liftbridge_broker::{PositionCopy, PositionKind, Positions, QueueDefinition};
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_types::{Offset, group_of_cursor};
 
@@ -27,6 +27,18 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
         (offset >= 0).then_some((partition, offset))
     };
     theirs.offsets.iter().filter_map(cap).collect()
+}
+
+/// The source's queue, with no state beyond what the mirror has. A state that ends at the position adds nothing to it.
+pub(crate) fn capped_queue(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Offset>>) -> QueueDefinition {
+    let offsets = capped(theirs, &log_of);
+    let mut queue = theirs.queue.clone();
+    queue.states.retain(|partition, state| {
+        let Some(log) = log_of(*partition) else { return false };
+        state.next_offset = state.next_offset.min(log.end);
+        offsets.get(partition).is_some_and(|position| *position < kafka_offset(state.next_offset))
+    });
+    queue
 }
 
 /// What becomes of the positions that a group has committed in this cluster.
@@ -60,6 +72,19 @@ pub(crate) fn changed(wanted: Positions, own: Option<&Positions>) -> Option<Posi
     (!offsets.is_empty()).then_some(Positions { offsets, ..wanted })
 }
 
+/// The same for a queue, whose states can change while its positions stay. `last` is what this controller has stored.
+pub(crate) fn changed_queue(
+    wanted: Positions,
+    own: Option<&Positions>,
+    last: Option<&QueueDefinition>,
+) -> Option<Positions> {
+    let has_same_states = match last {
+        Some(last) => last.states == wanted.queue.states,
+        None => wanted.queue.states.is_empty() && own.is_none_or(|own| own.queue.summaries.is_empty()),
+    };
+    if has_same_states { changed(wanted, own) } else { Some(wanted) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +102,15 @@ mod tests {
     }
 
     #[test]
+    fn no_state_is_beyond_the_mirror() {
+        let mut theirs = at(PositionKind::Queue, "a", 5);
+        theirs.queue.add_state(0, Offset::new(10), Vec::new());
+        let cap = |end| capped_queue(&theirs, |_| Some(Offset::ZERO..Offset::new(end)));
+        let next_offsets = [3, 5, 7, 12].map(|end| cap(end).states.get(&0).map(|state| state.next_offset.get()));
+        assert_eq!(next_offsets, [None, None, Some(7), Some(10)]);
+    }
+
+    #[test]
     fn a_group_that_works_in_the_mirror_is_left_alone() {
         let copy = at(PositionKind::Kafka, "a", 5);
         let own = Positions { is_own: true, ..copy.clone() };
@@ -89,6 +123,23 @@ mod tests {
             [&own, &copy].map(|theirs| replaces(theirs, Some(&own), OwnPositions::FollowMovedGroup)),
             [Some(true), None]
         );
+    }
+
+    #[test]
+    fn a_state_is_stored_only_if_it_has_changed() {
+        let own = at(PositionKind::Queue, "a", 5);
+        let done_until = |next_offset| {
+            let mut queue = own.clone();
+            queue.queue.add_state(0, Offset::new(next_offset), Vec::new());
+            queue
+        };
+        let last = done_until(10).queue;
+        let is_stored = |wanted, last| changed_queue(wanted, Some(&own), last).is_some();
+        assert!(is_stored(done_until(10), None));
+        assert!(!is_stored(done_until(10), Some(&last)));
+        assert!(is_stored(done_until(11), Some(&last)));
+        assert!(is_stored(own.clone(), Some(&last)), "after a seek to the position");
+        assert!(!is_stored(own.clone(), None));
     }
 
     #[test]

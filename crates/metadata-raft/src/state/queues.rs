@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::{Identity, Owner, Share};
-use liftbridge_types::{GroupId, InvalidQueueSetting, Offset, PartitionId, QueueSettings, StreamId, StreamName};
+use liftbridge_types::{
+    GroupId, InvalidQueueSetting, Offset, PartitionId, QueueSettings, StreamId, StreamName, Timestamp,
+};
 
 use crate::command::QUEUES_MAX;
 
@@ -13,6 +15,9 @@ const STARTS_PER_PERMIT: usize = 1000;
 
 /// The same for the groups of its owner.
 const GROUPS_PER_PERMIT: usize = 32;
+
+/// The text with [`Queue::created_at`]. Backups and links copy the texts, and earlier releases keep one with a dot.
+const CREATED_AT: &str = "liftbridge.created.at";
 
 /// The user with whose rights and quotas the servers copy the failed messages of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +120,26 @@ impl Queue {
         Ok(())
     }
 
-    /// What was set, by name.
+    /// When a client has created it. This tells its dead letters from those of other queues of its name, also after a
+    /// restore or a failover, which change its id. `None` if an earlier release has created it.
+    pub fn created_at(&self) -> Option<Timestamp> {
+        self.texts.get(CREATED_AT)?.parse().ok().map(Timestamp::from_nanos)
+    }
+
+    /// See [`Self::created_at`].
+    pub fn set_created_at(&mut self, time: Option<Timestamp>) {
+        match time {
+            Some(time) => self.texts.insert(CREATED_AT.to_owned(), time.as_nanos().to_string()),
+            None => self.texts.remove(CREATED_AT),
+        };
+    }
+
+    /// The texts that clients have set, by name.
+    pub fn texts_of_clients(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.texts.iter().filter(|(name, _)| *name != CREATED_AT)
+    }
+
+    /// What was set, by name, and the time of its creation.
     pub fn texts(&self) -> &BTreeMap<String, String> {
         &self.texts
     }

@@ -1,6 +1,6 @@
 //! Why a message was not acknowledged, and for each reason whether the message may have been stored.
 
-use liftbridge_types::{InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
+use liftbridge_types::{InvalidDelay, InvalidMessageId, InvalidTimeToLive, Offset, PartitionId, Sequence};
 use thiserror::Error;
 
 use crate::classes;
@@ -84,6 +84,9 @@ pub enum PublishError {
     /// The message's time to live is invalid.
     #[error(transparent)]
     InvalidTimeToLive(#[from] InvalidTimeToLive),
+    /// The message cannot be delayed as it asks.
+    #[error(transparent)]
+    InvalidDelay(#[from] InvalidDelay),
     /// The message's id is invalid.
     #[error(transparent)]
     InvalidMessageId(#[from] InvalidMessageId),
@@ -235,6 +238,7 @@ classes!(PublishError {
     Self::TooLarge { .. } => TooLarge.because("too-large"),
     Self::TooManyHeaders { .. } => TooLarge.because("too-many-headers"),
     Self::InvalidTimeToLive(_) => BadMessage.because("bad-time-to-live"),
+    Self::InvalidDelay(_) => BadMessage.because("bad-delay"),
     Self::InvalidMessageId(_) => BadMessage.because("bad-message-id"),
     Self::Schema { .. } => BadMessage.because("schema"),
     Self::SchemaUnknown { .. } => Unavailable.because("schema-unknown"),

@@ -2,12 +2,16 @@
 //! single messages itself, and takes only batches that its policy has made a [`CheckedBatch`].
 //!
 //! `content` has the rules for all messages. The other rules belong to one encoding. Schemas are the broker's matter,
-//! because their check may have to wait for a registry.
+//! because their check may have to wait for a registry. The broker also applies the rules of `delays` to single
+//! messages.
 
 mod content;
+mod delays;
 mod kafka;
 #[cfg(test)]
 mod tests;
+
+use std::time::Duration;
 
 use liftbridge_commitlog::{Batch, Content, EncodedBatch, EncodedBatchError, EncodedBatchRules};
 use liftbridge_types::{
@@ -20,6 +24,7 @@ use crate::errors::PublishError;
 use crate::requests::Publish;
 use content::ContentRules;
 pub use content::RefusedMessage;
+pub use delays::{DelayRules, IfBadDelay};
 use kafka::KafkaLimits;
 pub use kafka::{KafkaRefusal, topic_config};
 
@@ -52,22 +57,28 @@ pub struct CheckedBatch {
     pub(super) writer: Writer,
     /// The offset that its first message must get, if the stream [expects offsets](StreamPolicy::expects_offsets).
     pub(super) expected_offset: Option<Offset>,
+    pub(super) ignored_delay_count: u64,
 }
 
 impl CheckedBatch {
     /// A batch that another cluster has accepted, for a mirror that ends at `offset`.
     pub fn mirrored(encoded: EncodedBatch, offset: Offset) -> Self {
-        Self { encoded, writer: Writer::Inflow, expected_offset: Some(offset) }
+        Self { encoded, writer: Writer::Inflow, expected_offset: Some(offset), ignored_delay_count: 0 }
     }
 
     /// The same for a merge.
     pub fn merged(encoded: EncodedBatch, terms: MergeTerms) -> Self {
-        Self { encoded, writer: Writer::Merge(terms), expected_offset: None }
+        Self { encoded, writer: Writer::Merge(terms), expected_offset: None, ignored_delay_count: 0 }
     }
 
     /// Its bytes.
     pub fn encoded(&self) -> &EncodedBatch {
         &self.encoded
+    }
+
+    /// The number of its messages whose bad delays are [ignored](IfBadDelay::Ignore).
+    pub fn ignored_delay_count(&self) -> u64 {
+        self.ignored_delay_count
     }
 
     /// Who writes it.
@@ -97,6 +108,7 @@ crate::classes!(BatchRefusal {
 pub struct StreamPolicy {
     writer: Writer,
     has_concurrency_control: bool,
+    retention: Option<Duration>,
     content: ContentRules,
     kafka: KafkaLimits,
 }
@@ -111,7 +123,13 @@ impl StreamPolicy {
         };
         let has_concurrency_control = settings.optimistic_concurrency_control;
         let content = ContentRules { bytes_max: message_bytes_max };
-        Self { writer, has_concurrency_control, content, kafka: KafkaLimits::of(settings) }
+        Self {
+            writer,
+            has_concurrency_control,
+            retention: settings.retention_max_age,
+            content,
+            kafka: KafkaLimits::of(settings),
+        }
     }
 
     /// The policy after a change of the settings.
@@ -123,6 +141,11 @@ impl StreamPolicy {
     /// Whether a message is stored only at the offset that its writer names.
     pub fn expects_offsets(&self) -> bool {
         self.has_concurrency_control || self.writer != Writer::Client
+    }
+
+    /// How long the stream keeps messages; `None` = no limit.
+    pub fn retention(&self) -> Option<Duration> {
+        self.retention
     }
 
     /// Whether only the servers write to the stream.
@@ -174,6 +197,7 @@ impl StreamPolicy {
         &self,
         batch: Vec<u8>,
         expected_offset: Option<Offset>,
+        delays: DelayRules,
         look: impl FnMut(u32, Content<'_>),
     ) -> Result<CheckedBatch, BatchRefusal> {
         let rules = EncodedBatchRules {
@@ -181,10 +205,10 @@ impl StreamPolicy {
             headers_max: HEADER_COUNT_MAX,
             reserved_headers: &[SUBJECT_HEADER, REPLY_HEADER],
         };
-        let encoded = self.content.check_each(look, |inspect| {
+        let encoded = self.content.check_each(Some(delays), look, |inspect| {
             EncodedBatch::check_and_inspect(batch, &rules, inspect).map_err(BatchRefusal::Batch)
         })?;
-        Ok(CheckedBatch { encoded, writer: Writer::Client, expected_offset })
+        Ok(CheckedBatch { encoded, writer: Writer::Client, expected_offset, ignored_delay_count: 0 })
     }
 
     /// Checks a batch from a backup or an import. Its source has accepted it, whatever the rules of this stream are.
@@ -193,7 +217,12 @@ impl StreamPolicy {
     /// When the batch is malformed.
     pub fn check_inflow(batch: &Batch) -> Result<CheckedBatch, EncodedBatchError> {
         let expected_offset = Some(batch.header().base_offset);
-        Ok(CheckedBatch { encoded: EncodedBatch::copy_of(batch.bytes())?, writer: Writer::Inflow, expected_offset })
+        Ok(CheckedBatch {
+            encoded: EncodedBatch::copy_of(batch.bytes())?,
+            writer: Writer::Inflow,
+            expected_offset,
+            ignored_delay_count: 0,
+        })
     }
 }
 

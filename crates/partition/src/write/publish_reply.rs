@@ -82,6 +82,11 @@ impl PublishReply {
         Self(To::Call(Call(Box::new(take))))
     }
 
+    /// Whether the answer reaches no publisher.
+    pub fn is_unheard(&self) -> bool {
+        matches!(self.0, To::Discard | To::Refusals(..))
+    }
+
     /// Makes this reply answer for one more message, which is stored `position` messages after the first.
     pub(crate) fn answers_also(&mut self, position: u32, mut other: Self) {
         let other = std::mem::replace(&mut other.0, To::Discard);

@@ -246,10 +246,11 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::Overloaded { waiting_bytes } => Reason::OverloadedBytes(waiting_bytes as u64),
         // The forwarding server finds out by itself which servers are missing.
         PublishError::NotLeader | PublishError::NoMajority(_) => Reason::NotLeader(NOTHING),
-        // Batches are not forwarded, and the forwarding server checks schemas.
-        PublishError::AfterRefused | PublishError::Schema { .. } | PublishError::SchemaUnknown { .. } => {
-            Reason::NotLeader(NOTHING)
-        }
+        // Batches are not forwarded, and the forwarding server checks schemas and delays.
+        PublishError::AfterRefused
+        | PublishError::InvalidDelay(_)
+        | PublishError::Schema { .. }
+        | PublishError::SchemaUnknown { .. } => Reason::NotLeader(NOTHING),
         PublishError::LeadershipMoved => Reason::LeadershipMoved(NOTHING),
         // This server does not forward the message again, and the message is for one stream only. So only `Closed`
         // occurs here.

@@ -2,25 +2,75 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::calls::AskReport;
+use liftbridge_broker::calls::{
+    AskCommitted, AskReport, Committed, MessageTimes, OldestMessage, OldestTimes, ReadPosition,
+};
 use liftbridge_broker::{
-    CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex,
-    MemberView, PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse,
-    TrafficRates,
+    CommittedOffsets, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex, MemberView,
+    PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::report_request::Topic;
-use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName};
+use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName, Timestamp};
 
-pub(crate) fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
+fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
     v1::AskedPartition { stream_id: stream.get(), partition: partition.get() }
 }
 
-pub(crate) fn asked(wire: v1::AskedPartition) -> Option<(StreamId, PartitionId)> {
+fn asked(wire: v1::AskedPartition) -> Option<(StreamId, PartitionId)> {
     Some((StreamId::new(wire.stream_id), PartitionId::new(wire.partition)?))
 }
 
-pub(crate) fn wire_committed(ranges: CommittedRanges) -> v1::CommittedAnswer {
+fn wire_position(position: ReadPosition) -> v1::AskedPosition {
+    v1::AskedPosition { partition: Some(wire_asked(position.key())), offset: position.offset.get() }
+}
+
+fn position(wire: v1::AskedPosition) -> Option<ReadPosition> {
+    let (stream, partition) = asked(wire.partition?)?;
+    Some(ReadPosition { stream, partition, offset: Offset::new(wire.offset) })
+}
+
+pub(crate) fn wire_committed_request(call: AskCommitted) -> v1::CommittedRequest {
+    v1::CommittedRequest {
+        partitions: call.partitions.into_iter().map(wire_asked).collect(),
+        positions: call.positions.into_iter().map(wire_position).collect(),
+    }
+}
+
+pub(crate) fn committed_request(wire: v1::CommittedRequest) -> AskCommitted {
+    AskCommitted {
+        partitions: wire.partitions.into_iter().filter_map(asked).collect(),
+        positions: wire.positions.into_iter().filter_map(position).collect(),
+    }
+}
+
+fn wire_oldest(OldestMessage { position, times, trouble }: OldestMessage) -> v1::OldestMessage {
+    let is_absent = times == OldestTimes::NoMessage;
+    let times = match times {
+        OldestTimes::Known(times) => Some(v1::OldestMessageTimes {
+            stored_at: times.stored_at.as_nanos(),
+            due_at: times.due_at.as_nanos(),
+            earliest_due_at: times.earliest_due_at.map(Timestamp::as_nanos),
+        }),
+        OldestTimes::NoMessage | OldestTimes::Unknown => None,
+    };
+    v1::OldestMessage { position: Some(wire_position(position)), times, is_absent, trouble }
+}
+
+fn oldest(wire: v1::OldestMessage) -> Option<OldestMessage> {
+    let times = match wire.times {
+        Some(times) => OldestTimes::Known(MessageTimes {
+            stored_at: Timestamp::from_nanos(times.stored_at),
+            due_at: Timestamp::from_nanos(times.due_at),
+            earliest_due_at: times.earliest_due_at.map(Timestamp::from_nanos),
+        }),
+        None if wire.is_absent => OldestTimes::NoMessage,
+        None => OldestTimes::Unknown,
+    };
+    Some(OldestMessage { position: position(wire.position?)?, times, trouble: wire.trouble })
+}
+
+pub(crate) fn wire_committed(Committed { ranges, oldest }: Committed) -> v1::CommittedAnswer {
     let ranges = ranges.into_iter().map(|(partition, offsets)| v1::CommittedRange {
         partition: Some(wire_asked(partition)),
         start: offsets.start.get(),
@@ -29,10 +79,10 @@ pub(crate) fn wire_committed(ranges: CommittedRanges) -> v1::CommittedAnswer {
         message_end: offsets.message_end.get(),
         record_end: offsets.high_watermark.get(),
     });
-    v1::CommittedAnswer { ranges: ranges.collect() }
+    v1::CommittedAnswer { ranges: ranges.collect(), oldest: oldest.into_iter().map(wire_oldest).collect() }
 }
 
-pub(crate) fn committed(wire: v1::CommittedAnswer) -> CommittedRanges {
+pub(crate) fn committed(wire: v1::CommittedAnswer) -> Committed {
     let range = |range: v1::CommittedRange| {
         let offsets = CommittedOffsets {
             start: Offset::new(range.start),
@@ -43,7 +93,10 @@ pub(crate) fn committed(wire: v1::CommittedAnswer) -> CommittedRanges {
         };
         Some((asked(range.partition?)?, offsets))
     };
-    wire.ranges.into_iter().filter_map(range).collect()
+    Committed {
+        ranges: wire.ranges.into_iter().filter_map(range).collect(),
+        oldest: wire.oldest.into_iter().filter_map(oldest).collect(),
+    }
 }
 
 pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::ReportRequest {
@@ -165,6 +218,7 @@ fn wire_lag(lag: GroupLag) -> v1::ReportedLag {
         end: lag.end.get(),
         behind_seconds: lag.behind_for.as_secs(),
         skipped: lag.skipped,
+        is_age_unknown: lag.is_age_unknown,
     }
 }
 
@@ -179,6 +233,7 @@ fn lag(wire: v1::ReportedLag) -> Option<GroupLag> {
         end: Offset::new(wire.end),
         behind_for: Duration::from_secs(wire.behind_seconds),
         skipped: wire.skipped,
+        is_age_unknown: wire.is_age_unknown,
     })
 }
 

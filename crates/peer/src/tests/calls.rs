@@ -58,7 +58,8 @@ async fn calls_are_answered() {
     let unread = UnreadPartitions { group: GroupId::new("g").unwrap(), partitions: Vec::new() };
     assert_eq!(a.ask(unread).await, Ok(()));
     let asked = (StreamId::new(7), PartitionId::default());
-    assert_eq!(a.ask(AskCommitted(vec![asked])).await, Ok(vec![(asked, crate::testing::offsets_up_to(7))]));
+    let committed = a.ask(AskCommitted { partitions: vec![asked], positions: Vec::new() }).await.unwrap();
+    assert_eq!(committed.ranges, [(asked, crate::testing::offsets_up_to(7))]);
     let group = GroupId::new("g").unwrap();
     for (stream, log_end) in [(7, Some(Offset::new(7))), (8, None)] {
         for (group, given) in [(Some(group.clone()), Some(Offset::ZERO..Offset::new(1))), (None, None)] {

@@ -187,38 +187,37 @@ fn state(wire: v1::QueueStateChange) -> Result<State, Malformed> {
     Ok(State { head: head(&wire.head)?, pages: all(wire.pages, page)? })
 }
 
-fn wire_progress(
-    Progress { head, oldest, in_flight, waiting, dead_lettering, pending_since, trouble }: Progress,
-) -> v1::QueueProgress {
+fn wire_progress(progress: Progress) -> v1::QueueProgress {
     v1::QueueProgress {
-        head: head.encode().into(),
-        oldest: oldest.get(),
-        given: in_flight,
-        waiting,
-        leaving: dead_lettering,
-        open_since: pending_since,
-        trouble,
+        head: progress.head.encode().into(),
+        oldest: progress.oldest.get(),
+        given: progress.in_flight,
+        waiting: progress.waiting,
+        leaving: progress.dead_lettering,
+        open_since: progress.pending_since,
+        delayed: progress.delayed,
+        due: progress.due,
+        due_since: progress.due_since,
+        blocked: progress.blocked,
+        first_blocked: progress.first_blocked.map(Offset::get),
+        trouble: progress.trouble,
     }
 }
 
 fn progress(wire: v1::QueueProgress) -> Result<Progress, Malformed> {
-    let v1::QueueProgress {
-        head: bytes,
-        oldest,
-        given: in_flight,
-        waiting,
-        leaving: dead_lettering,
-        open_since: pending_since,
-        trouble,
-    } = wire;
     Ok(Progress {
-        head: head(&bytes)?,
-        oldest: Offset::new(oldest),
-        in_flight,
-        waiting,
-        dead_lettering,
-        pending_since,
-        trouble,
+        head: head(&wire.head)?,
+        oldest: Offset::new(wire.oldest),
+        in_flight: wire.given,
+        waiting: wire.waiting,
+        dead_lettering: wire.leaving,
+        pending_since: wire.open_since,
+        delayed: wire.delayed,
+        due: wire.due,
+        due_since: wire.due_since,
+        blocked: wire.blocked,
+        first_blocked: wire.first_blocked.map(Offset::new),
+        trouble: wire.trouble,
     })
 }
 

@@ -2,9 +2,10 @@
 
 use liftbridge_types::Offset;
 
-use super::{Dispatcher, PENDING_MESSAGE_BYTES, Receipt};
+use super::{Dispatcher, Receipt};
 use crate::error::QueueError;
-use crate::state::{PendingRange, Phase, Progress, StreamPartition};
+use crate::progress::Progress;
+use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
 
 const MEMORY_IS_FULL: &str = "the memory for queues is full, so no new message is delivered: see `limits.queues.bytes`";
 
@@ -29,10 +30,14 @@ impl Dispatcher {
             self.mark_dirty(stream_partition, &pending.offsets);
         }
 
+        self.remove_deferred(stream_partition, &ALL_OFFSETS);
+        self.forget_settled_failures();
+
         self.note_trouble(stream_partition, None);
         self.postponed.remove(&stream_partition);
         self.set_next_offset(stream_partition, offset);
         self.schedule_save(stream_partition);
+        self.reset_order(stream_partition);
         Ok(self.receipt(stream_partition))
     }
 
@@ -55,11 +60,17 @@ impl Dispatcher {
         for offsets in offsets.iter().filter(|offset| **offset < next_offset).map(|offset| *offset..offset.next()) {
             // A replay can read a dead letter before this leader learns that it is committed. If the message stayed
             // dead-lettering, it would be done in a moment, and the replay would be lost.
-            self.pending
-                .cut(stream_partition, &offsets, |pending| matches!(pending.phase, Phase::DeadLettering { .. }));
-            if self.pending.overlapping(stream_partition, &offsets).next().is_none() {
-                self.mark_dirty(stream_partition, &offsets);
-                self.pending.put(stream_partition, PendingRange::available(offsets, self.now));
+            let is_dead_lettering = |pending: &PendingRange| matches!(pending.phase, Phase::DeadLettering { .. });
+            let still_holds_key = self.pending.cut_first(stream_partition, &offsets, is_dead_lettering).is_some();
+            if self.pending.overlapping(stream_partition, &offsets).next().is_some()
+                || self.deferred.contains(stream_partition, offsets.start)
+            {
+                continue;
+            }
+            if self.is_ordered() && !still_holds_key {
+                self.defer_until_now(stream_partition, offsets.start);
+            } else {
+                self.make_available(stream_partition, [offsets.start]);
             }
         }
         self.schedule_save(stream_partition);
@@ -82,6 +93,9 @@ impl Dispatcher {
             for pending in self.pending.of(stream_partition) {
                 progress.add(pending);
             }
+            for (id, page) in self.deferred.pages(stream_partition, &ALL_OFFSETS) {
+                progress.add_deferred(id.number, page, self.deferred.now());
+            }
             all.push(progress);
         }
         all
@@ -91,7 +105,7 @@ impl Dispatcher {
     fn reached_limit(&self, stream_partition: StreamPartition) -> Option<String> {
         let open_max = self.settings.open_max;
         match self.capacity_left(stream_partition) {
-            0 if self.free_bytes < PENDING_MESSAGE_BYTES => Some(MEMORY_IS_FULL.to_owned()),
+            0 if self.is_memory_full() => Some(MEMORY_IS_FULL.to_owned()),
             0 => Some(format!("{open_max} messages are pending, which is `open-max`, so no new message is delivered")),
             _ => None,
         }

@@ -47,7 +47,7 @@ impl Dispatcher {
         error: &str,
     ) {
         if self.settings.dead_letter.is_none() {
-            self.finish(stream_partition, &pending).totals.dropped += pending.count();
+            self.finish(stream_partition, &pending.offsets).totals.dropped += pending.count();
             return;
         }
 
@@ -99,7 +99,7 @@ impl Dispatcher {
             _ => false,
         };
         for pending in self.pending.cut(range.stream_partition, &range.offsets, is_same_failure) {
-            let totals = &mut self.finish(range.stream_partition, &pending).totals;
+            let totals = &mut self.finish(range.stream_partition, &pending.offsets).totals;
             match result {
                 DeadLetterResult::Copied => totals.dead[range.final_failure.reason as usize] += pending.count(),
                 DeadLetterResult::Dropped => totals.dropped += pending.count(),

@@ -8,9 +8,17 @@
 //! | per partition and term, stored | `Head::write` | `Head::confirmed` | the store detects late and lost writes |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use liftbridge_types::Offset;
 
 use super::Dispatcher;
-use crate::state::{Head, Page, PendingRange, State, StreamPartition};
+use crate::deferred::PageId;
+use crate::state::{FinalFailure, Head, Page, PendingRange, Phase, State, StreamPartition};
+
+/// The error in a dead letter that a later leader makes, if the real one was not saved.
+const WITHHELD_ERROR: &str = "the error was lost with its leader: the stream is encrypted";
 
 /// What has become of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,23 +73,27 @@ impl Dispatcher {
     }
 
     /// These messages, which were taken out of the pending ranges, are done. Returns the head for counting them.
-    pub(super) fn finish(&mut self, stream_partition: StreamPartition, pending: &PendingRange) -> &mut Head {
-        self.schedule_save(stream_partition);
-        let partition = self.mark_dirty(stream_partition, &pending.offsets);
-        partition.unsaved_count += pending.count();
+    pub(super) fn finish(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> &mut Head {
+        let write = self.schedule_save(stream_partition);
+        let partition = self.mark_dirty(stream_partition, offsets);
+        partition.unsaved_count += offsets.end.since(offsets.start);
+        if let Some(order) = &mut partition.order {
+            order.on_done(offsets.clone(), write);
+        }
         &mut partition.head
     }
 
     /// The receipt for all changes of a partition so far. `None` if they are committed.
     pub fn receipt(&self, stream_partition: StreamPartition) -> Option<Receipt> {
-        let write = if self.writes.wanted.contains(&stream_partition) {
-            self.writes.count + 1
-        } else if self.writes.under_way.contains_key(&stream_partition) {
-            self.writes.count
-        } else {
-            return None;
-        };
+        let write = self.last_unsaved_write(stream_partition)?;
         Some(Receipt { stream_partition, term: self.head(stream_partition)?.term, write })
+    }
+
+    pub(super) fn last_unsaved_write(&self, stream_partition: StreamPartition) -> Option<u64> {
+        if self.writes.wanted.contains(&stream_partition) {
+            return Some(self.writes.count + 1);
+        }
+        self.writes.under_way.contains_key(&stream_partition).then_some(self.writes.count)
     }
 
     /// Whether the changes are committed. `None` means not yet. `false` means that the partition was unloaded
@@ -105,24 +117,31 @@ impl Dispatcher {
         for stream_partition in std::mem::take(&mut self.writes.wanted) {
             let Some(partition) = self.partitions.get_mut(&stream_partition) else { continue };
             let pages = std::mem::take(&mut partition.changed_pages);
-            let page = |&number: &u64| {
-                let span = Page::span(number);
-                Page {
-                    number,
-                    pending: self
-                        .pending
-                        .overlapping(stream_partition, &span)
-                        .filter_map(|it| it.within(&span))
-                        .collect(),
-                }
-            };
             partition.head.write += 1;
-            states.push(State { head: partition.head, pages: pages.iter().map(page).collect() });
-            self.writes
-                .under_way
-                .insert(stream_partition, PartitionWrite { pages, done_count: partition.unsaved_count });
+            let head = partition.head;
+            let done_count = partition.unsaved_count;
+            let stored = pages.iter().map(|&number| self.stored_page(PageId { stream_partition, number }));
+            states.push(State { head, pages: stored.collect() });
+            self.writes.under_way.insert(stream_partition, PartitionWrite { pages, done_count });
         }
         states
+    }
+
+    fn stored_page(&self, id @ PageId { stream_partition, number }: PageId) -> Page {
+        let span = Page::span(number);
+        let stored = |mut pending: PendingRange| {
+            if !self.saves_ticket_of(stream_partition, &pending) {
+                pending.release_lock();
+            }
+            if let Phase::DeadLettering { final_failure, .. } = &mut pending.phase
+                && self.confidential.contains(&stream_partition.stream)
+            {
+                *final_failure = Arc::new(FinalFailure { error: WITHHELD_ERROR.to_owned(), ..**final_failure });
+            }
+            pending
+        };
+        let pending = self.pending.overlapping(stream_partition, &span).filter_map(|pending| pending.within(&span));
+        Page { number, pending: pending.map(stored).collect(), deferred: self.deferred.page(id) }
     }
 
     /// Ends the write under way.
@@ -134,6 +153,7 @@ impl Dispatcher {
                     partition.saved_write = self.writes.count;
                     partition.head.confirmed = partition.head.write;
                     partition.unsaved_count -= done_count;
+                    self.free_saved_keys(stream_partition);
                 }
                 // Another leader has loaded the state, or the store has lost a write. What is in memory here no longer
                 // builds on the stored state.

@@ -1,5 +1,8 @@
 //! The rules of a queue, case by case. `histories` runs them against a store that fails.
 
+mod bad_messages;
+mod deferring;
+mod handovers;
 mod histories;
 
 use std::collections::BTreeSet;
@@ -10,6 +13,7 @@ use liftbridge_types::{LeaderEpoch, Offset, PartitionId, QueueSettings, StreamId
 
 use super::*;
 use crate::error::QueueError;
+use crate::log_slice::LogSlice;
 use crate::state::{Reason, StateId};
 use crate::ticket::{Settlement, Verdict};
 
@@ -38,9 +42,14 @@ fn settings(texts: &[(&str, &str)]) -> QueueSettings {
 /// A queue with one partition of 100 messages.
 fn queue(texts: &[(&str, &str)]) -> Dispatcher {
     let mut queue = Dispatcher::new(settings(texts), 0);
+    queue.set_format(StateFormat::Level17);
     queue.load(State { head: head(0, 1), pages: Vec::new() }, Offset::MAX);
     queue.set_readable_end(stream_partition(0), Offset::new(100));
     queue
+}
+
+fn slice(present: &[Range<Offset>], end: u64) -> LogSlice {
+    LogSlice { end: Offset::new(end), present: present.to_vec(), messages: Vec::new() }
 }
 
 fn retry() -> Verdict {
@@ -49,12 +58,12 @@ fn retry() -> Verdict {
 
 impl Dispatcher {
     fn worker(&mut self) -> WorkerId {
-        self.join(String::new(), Assignment::StreamsAt(1), Suspects::Accepted)
+        self.join(String::new(), Assignment::StreamsAt(1), WorkerKind::Stream)
     }
 
     fn take(&mut self, worker: WorkerId, limit: u64) -> Option<DeliveredOffsets> {
         let offer = self.offer(worker, &[])?;
-        self.deliver(worker, &offer, std::slice::from_ref(&offer.offsets), Offset::MAX, limit)
+        self.deliver(worker, &offer, &slice(std::slice::from_ref(&offer.offsets), offer.offsets.end.get()), limit)
     }
 
     fn taken(&mut self, worker: WorkerId, limit: u64) -> Option<(Range<u64>, u16)> {
@@ -94,7 +103,7 @@ fn a_retry_comes_after_its_delay_and_before_new_messages() {
         let due = queue.deadline().unwrap();
         assert!((delay..=delay * 6 / 5 + 1).contains(&(due - now)), "{due}");
         queue.advance_time(due - 1);
-        assert!(queue.offer(worker, &[]).unwrap().is_new);
+        assert!(queue.offer(worker, &[]).unwrap().is_new());
         queue.advance_time(due);
         delivered = queue.take(worker, 5).unwrap();
         now = due;
@@ -155,8 +164,8 @@ fn a_message_that_crashes_its_worker_dies_alone() {
 }
 
 #[test]
-fn one_busy_worker_is_drained_for_a_suspect_and_the_others_go_on() {
-    let mut queue = queue(&[]);
+fn one_busy_worker_is_drained_for_the_last_attempt_of_a_suspect_and_the_others_go_on() {
+    let mut queue = queue(&[("tries", "3")]);
     let [one, other] = [(); 2].map(|()| queue.worker());
     let held = [one, other].map(|worker| queue.take(worker, 1).unwrap());
     for _ in 0..2 {
@@ -220,12 +229,47 @@ fn offsets_without_a_message_are_done_and_only_removed_messages_are_missed() {
     let offer = queue.offer(worker, &[]).unwrap();
     queue.skip_removed(&offer, Offset::new(10));
     let offer = queue.offer(worker, &[]).unwrap();
-    let delivered = queue.deliver(worker, &offer, &[span(5..12), span(20..30)], Offset::new(40), 5).unwrap();
+    let delivered = queue.deliver(worker, &offer, &slice(&[span(5..12), span(20..30)], 40), 5).unwrap();
     assert_eq!(delivered.offsets, [span(10..12), span(20..23)]);
     queue.answer(&delivered, retry());
     let offer = queue.offer(worker, &[]).unwrap();
-    assert_eq!(queue.deliver(worker, &offer, &[span(11..12)], Offset::new(40), 5).unwrap().offsets, [span(11..12)]);
+    assert_eq!(queue.deliver(worker, &offer, &slice(&[span(11..12)], 40), 5).unwrap().offsets, [span(11..12)]);
     assert_eq!((queue.totals().missed, queue.progress()[0].pending_count()), (11, 4));
+}
+
+#[test]
+fn retries_that_have_left_the_log_free_their_places_at_once() {
+    let mut queue = queue(&[("open-max", "5"), ("retry", "1h")]);
+    let worker = queue.worker();
+    let delivered = queue.take(worker, 5).unwrap();
+    queue.answer(&delivered, retry());
+    queue.drop_removed(stream_partition(0), Offset::new(3));
+    queue.commit();
+    assert_eq!((queue.totals().missed, queue.taken(worker, 9)), (3, Some((5..8, 1))));
+}
+
+#[test]
+fn a_paused_queue_delivers_nothing_and_takes_verdicts() {
+    let mut queue = queue(&[]);
+    let worker = queue.worker();
+    let delivered = queue.take(worker, 1).unwrap();
+    queue.set_settings(settings(&[("paused", "true")]));
+    assert!(queue.answer(&delivered, retry()));
+    assert_eq!(queue.taken(worker, 9), None);
+    queue.set_settings(settings(&[]));
+    assert_eq!(queue.taken(worker, 9), Some((0..1, 2)));
+}
+
+#[test]
+fn the_error_of_an_encrypted_message_gets_into_its_letter_and_not_into_the_state() {
+    let mut queue = queue(&[]);
+    queue.set_confidential_streams([stream_partition(0).stream].into());
+    let worker = queue.worker();
+    let delivered = queue.take(worker, 1).unwrap();
+    queue.answer(&delivered, Verdict::Reject { error: "card 4711".to_owned(), reason: Reason::Rejected });
+    assert!(!String::from_utf8_lossy(&queue.begin_write()[0].pages[0].encode()).contains("4711"));
+    queue.end_write(&WriteOutcome::Stored([stream_partition(0)].into()));
+    assert_eq!(queue.dead_lettering(None).next().unwrap().final_failure.error, "card 4711");
 }
 
 #[test]
@@ -260,7 +304,7 @@ fn the_acks_of_a_share_consumer_count_together_or_not_at_all() {
 #[test]
 fn a_message_wakes_only_the_first_worker_that_reads_its_partition() {
     let mut queue = queue(&[]);
-    let elsewhere = queue.join(String::new(), Assignment::Partitions([stream_partition(1)].into()), Suspects::Accepted);
+    let elsewhere = queue.join(String::new(), Assignment::Partitions([stream_partition(1)].into()), WorkerKind::Stream);
     let [first, second] = [(); 2].map(|()| queue.worker());
     [elsewhere, first, second].iter().for_each(|worker| queue.wait(*worker));
     assert_eq!(queue.next_to_wake(), Some(first));

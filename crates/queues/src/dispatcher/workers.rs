@@ -1,11 +1,13 @@
 //! The workers of a queue on this server, and the order in which those that wait are woken.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use liftbridge_coordinator::Millis;
+use liftbridge_types::Offset;
 
 use super::Dispatcher;
-use crate::state::{Head, StreamPartition};
+use crate::state::{Head, PendingRange, Phase, StreamPartition};
 use crate::ticket::Verdict;
 
 /// Tells the workers of one queue on one server apart.
@@ -20,13 +22,25 @@ pub enum Assignment {
     Partitions(BTreeSet<StreamPartition>),
 }
 
-/// Whether a worker can take a suspect, which it has to hold alone.
+/// How a worker processes its messages. That tells which failures may be another message's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Suspects {
-    /// It gets one when it holds no other message of this server.
-    Accepted,
-    /// It gets none, because it holds messages of other servers.
-    Refused,
+pub enum WorkerKind {
+    /// It gets further messages while it works, and may fail several for one cause.
+    Stream,
+    /// The same, but it asks for a retry only because of that very message.
+    IndependentJobs,
+    /// It is one request of a client without a connection, which may fail the answer as a whole.
+    Batch,
+    /// The same when other leaders have added to that answer. So it gets no suspect.
+    RestOfBatch,
+    /// It is a share consumer of Kafka. It takes batches, and has no tickets.
+    ShareSession,
+}
+
+impl WorkerKind {
+    pub(super) fn takes_batches(self) -> bool {
+        matches!(self, Self::Batch | Self::RestOfBatch | Self::ShareSession)
+    }
 }
 
 /// What becomes of the messages of a worker that leaves.
@@ -40,6 +54,8 @@ pub enum LeaveReason {
     Abandoned,
     /// It has no connection, and answers by its tickets.
     KeepsLocks,
+    /// The server stops. The worker keeps its locks, and no attempt counts if it does not come back.
+    Interrupted,
 }
 
 #[derive(Debug)]
@@ -47,7 +63,7 @@ pub(super) struct Worker {
     name: String,
     assignment: Assignment,
     is_waiting: bool,
-    pub(super) suspects: Suspects,
+    pub(super) kind: WorkerKind,
 }
 
 impl Worker {
@@ -59,13 +75,46 @@ impl Worker {
     }
 }
 
-/// A suspect needs a worker that holds nothing, and a busy queue may never have one. So while a suspect is available,
-/// one worker is drained: it gets no further messages until it has settled those that it holds.
+/// The last failure of a worker that still holds other messages, and has acked none since.
+#[derive(Debug)]
+pub(super) struct LastFailure {
+    pub(super) stream_partition: StreamPartition,
+    pub(super) offsets: Range<Offset>,
+    pub(super) has_raised_suspicion: bool,
+}
+
+/// How many suspects the workers get, and when: see `suspects`.
+#[derive(Debug, Default)]
+pub(super) struct SuspectPacing {
+    pub(super) acks_in_a_row: u64,
+    /// Since when only suspects were delivered.
+    pub(super) turn_began_at: Option<Millis>,
+    pub(super) draining: Option<Draining>,
+}
+
+/// A busy queue may never have a worker that holds nothing. So while a suspect needs one, one worker is drained: it
+/// gets no further messages until it has settled those that it holds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Draining {
     pub(super) worker: WorkerId,
     /// When another worker is drained instead, because this one may be busy for an hour.
     pub(super) until: Millis,
+    /// It doubles each time that it was too short.
+    pub(super) length: Millis,
+}
+
+impl SuspectPacing {
+    pub(super) fn on_ack(&mut self, count: u64) {
+        self.acks_in_a_row += count;
+    }
+
+    pub(super) fn on_failure(&mut self) {
+        self.acks_in_a_row = 0;
+    }
+
+    pub(super) fn stop_draining(&mut self, worker: WorkerId) {
+        self.draining.take_if(|draining| draining.worker == worker);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -74,20 +123,25 @@ pub(super) struct Workers {
     last_id: WorkerId,
     /// Those that wait for messages, the longest first.
     waiting: VecDeque<WorkerId>,
-    pub(super) draining: Option<Draining>,
+    pub(super) last_failures: BTreeMap<WorkerId, LastFailure>,
 }
 
 impl Workers {
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
+
+    /// Only a worker without a connection holds messages after it has left.
+    pub(super) fn kind_of(&self, worker: WorkerId) -> WorkerKind {
+        self.all.get(&worker).map_or(WorkerKind::Batch, |worker| worker.kind)
+    }
 }
 
 impl Dispatcher {
     /// Adds a worker. Operators see its name.
-    pub fn join(&mut self, name: String, assignment: Assignment, suspects: Suspects) -> WorkerId {
+    pub fn join(&mut self, name: String, assignment: Assignment, kind: WorkerKind) -> WorkerId {
         self.workers.last_id += 1;
-        self.workers.all.insert(self.workers.last_id, Worker { name, assignment, is_waiting: false, suspects });
+        self.workers.all.insert(self.workers.last_id, Worker { name, assignment, is_waiting: false, kind });
         self.workers.last_id
     }
 
@@ -99,7 +153,7 @@ impl Dispatcher {
     /// Removes a worker.
     pub fn leave(&mut self, worker: WorkerId, leave_reason: LeaveReason) {
         self.stop_waiting(worker);
-        self.workers.draining.take_if(|draining| draining.worker == worker);
+        self.suspects.stop_draining(worker);
         if self.workers.all.remove(&worker).is_none() || leave_reason == LeaveReason::KeepsLocks {
             return;
         }
@@ -112,8 +166,12 @@ impl Dispatcher {
                     self.fail_unanswered(stream_partition, pending, "the connection of the member has ended")
                 }
                 LeaveReason::Abandoned => {
-                    let error = "the member has left without an answer".to_owned();
-                    self.apply(stream_partition, pending, &Verdict::Retry { error, delay: None });
+                    self.fail_unanswered(stream_partition, pending, "the member has left without an answer")
+                }
+                LeaveReason::Interrupted => {
+                    let until = if let Phase::InFlight { until, .. } = pending.phase { until } else { self.now };
+                    self.pending.put(stream_partition, PendingRange { phase: self.inherited_lock(until), ..pending });
+                    self.end_run_of_failures(worker);
                 }
                 LeaveReason::Closed | LeaveReason::KeepsLocks => {
                     self.apply(stream_partition, pending, &Verdict::Release)
@@ -152,9 +210,7 @@ impl Dispatcher {
     /// The first waiting worker that would get an offer now. Call it after each change. One worker is enough, because
     /// its request is a change too. So a message does not wake a hundred workers.
     pub fn next_to_wake(&mut self) -> Option<WorkerId> {
-        if self.workers.waiting.is_empty()
-            || !self.pending.has_available() && !self.with_backlog.iter().any(|it| self.has_new(*it))
-        {
+        if self.workers.waiting.is_empty() || !self.may_have_offer() {
             return None;
         }
         let worker = self.workers.waiting.iter().copied().find(|worker| self.offer_for(*worker, &[]).is_some())?;

@@ -25,7 +25,7 @@ pub(super) type Slot = u32;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Head(StoredHead),
-    Page(StateId, Page),
+    Page(StateId, Box<Page>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(super) fn decode(value: &[u8]) -> Result<Option<Entry>, Malformed> {
             digest: reader.number("digest")?,
             owner: Owner::parse(reader.text("owner")?),
         }),
-        PAGE => Entry::Page(StateId::read(&mut reader)?, Page::decode(reader.0)?),
+        PAGE => Entry::Page(StateId::read(&mut reader)?, Box::new(Page::decode(reader.0)?)),
         _ => return Err(Malformed { field: "kind" }),
     }))
 }

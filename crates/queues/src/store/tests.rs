@@ -4,7 +4,7 @@ use liftbridge_types::{LeaderEpoch, Message, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::{FinalFailure, PendingRange, Reason, Totals};
+use crate::state::{ABSENT_WORKER, FinalFailure, PendingRange, Reason, Suspicion, Totals};
 
 fn claim(queue: u64, epoch: u64) -> Head {
     let stream_partition = StreamPartition { stream: StreamId::new(3), partition: PartitionId::new(4).unwrap() };
@@ -16,6 +16,10 @@ fn change(head: Head, next_offset: u64, pending: &[u64]) -> State {
     let page = |offset: &u64| Page::with_pending(offset / 1024, [Offset::new(*offset)]);
     let head = Head { write: head.write + 1, confirmed: head.write, next_offset: Offset::new(next_offset), ..head };
     State { head, pages: pending.iter().map(page).collect() }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn reloaded(log: &[Message], has_damage: bool) -> Store {
@@ -89,7 +93,7 @@ fn the_records_have_the_bytes_of_feature_level_13() {
     let pending = (1030..).step_by(10).map(Offset::new).zip(phases);
     let pending = pending.map(|(start, phase)| PendingRange {
         tries: 3,
-        unanswered_tries: 1,
+        suspicion: Suspicion::Noticed,
         phase,
         ..PendingRange::available(start..start.plus(2), 99)
     });
@@ -98,10 +102,9 @@ fn the_records_have_the_bytes_of_feature_level_13() {
     let next_offset_epoch = LeaderEpoch::new(5);
     let totals = Totals::from_numbers([1, 2, 3, 4, 5, 6, 7, 8]);
     let head = Head { next_offset_epoch, totals, ..change(head, 2000, &[]).head };
-    let state = State { head, pages: vec![Page { number: 1, pending: pending.collect() }] };
+    let state = State { head, pages: vec![Page { pending: pending.collect(), ..Page::empty(1) }] };
     store.save(&state);
 
-    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
     let log = &store.effects.records[1..];
     let stored = Vec::from_iter(log.iter().map(|it| format!("{} {}", hex(it.key.as_ref().unwrap()), hex(&it.value))));
     let page = "00000001 020102030401060203016300100203016301c801641a020301630201ac02026e6f";
@@ -109,11 +112,30 @@ fn the_records_have_the_bytes_of_feature_level_13() {
     assert_eq!(reloaded(log, true).read(head.id), Some(state));
 }
 
+/// Never change these bytes either.
+#[test]
+fn a_page_has_the_bytes_of_feature_level_17() {
+    let mut page = Page::with_pending(1, [Offset::new(1024)]);
+    page.pending[0].serial = 9;
+    page.pending[0].phase = Phase::InFlight { worker: ABSENT_WORKER, until: 100 };
+    page.deferred.earliest_due = 5;
+    page.deferred.latest_due = 6;
+    [1026, 1027, 1030].into_iter().for_each(|offset| page.deferred.delayed.insert(Offset::new(offset)));
+    page.deferred.blocked.words[1..].fill(0x55);
+
+    let parts = ["01", "000100000003090464", "800805060202020601", "81080000", &"55".repeat(15)];
+    assert_eq!(hex(&page.encode()), parts.concat());
+    assert_eq!(Page::decode(&page.encode()).as_ref(), Ok(&page));
+
+    page.deferred.blocked.insert(Offset::new(1026));
+    assert!(Page::decode(&page.encode()).is_err(), "a message is delayed and blocked");
+}
+
 proptest! {
     #[test]
     fn no_record_causes_a_panic(kind in 0..3_u8, bytes in prop::collection::vec(prop_oneof![0..4_u8, any::<u8>()], 0..60)) {
         if let Ok(Some(Entry::Page(_, page))) = record::decode(&[&[kind], &bytes[..]].concat()) {
-            prop_assert_eq!(Page::decode(&page.encode()), Ok(page));
+            prop_assert_eq!(Page::decode(&page.encode()), Ok(*page));
         }
     }
 }

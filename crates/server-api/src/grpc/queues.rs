@@ -39,6 +39,7 @@ calls! {
     "SeekQueue" seek_queue on_seek_queue(SeekQueueRequest) -> DescribedQueue;
     "ListDeadLetters" list_dead_letters on_list_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
     "ReplayDeadLetters" replay_dead_letters on_replay_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
+    "DiscardDeadLetters" discard_dead_letters on_discard_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
 }
 
 fn refused(refusal: impl Into<QueueRefusal>) -> Status {
@@ -147,7 +148,19 @@ impl ApiService {
         let filter = convert::filter(&wire)?;
         let from = convert::dead_letter_cursor(wire.from)?;
         let queue = caller.find_queue(&self.broker, &wire.queue).await.map_err(refused)?;
-        let request = Replay { letters: ReadDeadLetters { queue, filter, from }, publishes: wire.publishes };
+        let request = Replay { letters: ReadDeadLetters { queue, filter, from }, if_gone: convert::if_gone(&wire) };
         caller.replay(&self.broker, request).await.map(convert::dead_letters).map_err(refused)
+    }
+
+    async fn on_discard_dead_letters(
+        &self,
+        call: Call<v1::DeadLettersRequest>,
+    ) -> Result<v1::DeadLettersResponse, Status> {
+        let (caller, wire) = call.into_parts();
+        let filter = convert::filter(&wire)?;
+        let from = convert::dead_letter_cursor(wire.from)?;
+        let queue = caller.find_queue(&self.broker, &wire.queue).await.map_err(refused)?;
+        let letters = ReadDeadLetters { queue, filter, from };
+        caller.discard(&self.broker, letters).await.map(convert::dead_letters).map_err(refused)
     }
 }

@@ -49,7 +49,7 @@ pub(super) use offsets::Offsets;
 pub(super) use own_commits::OwnCommits;
 pub(super) use positions::Positions;
 pub(super) use processed::Processed;
-pub(super) use queues::{DeliveredMessage, Exchange, QueuedMessages, RETRY, TRIES};
+pub(super) use queues::{DeliveredMessage, Exchange, Handle, Position, QueuedMessages, RETRY, ShareSession, TRIES};
 pub(super) use readers::ReadMessages;
 pub(super) use replicas::Replicas;
 pub(super) use schemas::{Draft, FLEETING, SUBJECTS, Sample, Schemas, Version};

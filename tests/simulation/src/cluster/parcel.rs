@@ -1,7 +1,9 @@
 //! The requests of publishers. A client may send one more than once, and a partition has to store it only once.
 
+use std::time::Duration;
+
 use liftbridge_broker::{Duplicate, PublishError};
-use liftbridge_types::{AckPolicy, Compression, Offset, Stamp};
+use liftbridge_types::{AckPolicy, Compression, DELAY_HEADER, DELIVER_AT_HEADER, Header, Offset, Stamp};
 
 /// One request of a client: a message, or messages that are stored together or not at all.
 #[derive(Clone, Debug)]
@@ -13,6 +15,25 @@ pub(super) struct Parcel {
     pub(super) ack_policy: AckPolicy,
     pub(super) expected_offset: Option<Offset>,
     pub(super) encoding: Encoding,
+    pub(super) delay: Option<Delay>,
+}
+
+/// When a queue is to deliver a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Delay {
+    For(Duration),
+    Until { unix_seconds: i64 },
+}
+
+impl Delay {
+    pub(super) fn header(self) -> Header {
+        match self {
+            Self::For(delay) => Header { name: DELAY_HEADER.into(), value: format!("{}ms", delay.as_millis()).into() },
+            Self::Until { unix_seconds } => {
+                Header { name: DELIVER_AT_HEADER.into(), value: unix_seconds.to_string().into() }
+            }
+        }
+    }
 }
 
 /// Who makes a batch of the messages.
@@ -29,7 +50,14 @@ pub(super) enum Encoding {
 impl Parcel {
     /// Messages without a stamp that wait for all replicas.
     pub(super) fn new(messages: Vec<(Vec<u8>, Option<u64>)>) -> Self {
-        Self { messages, stamp: None, ack_policy: AckPolicy::All, expected_offset: None, encoding: Encoding::Messages }
+        Self {
+            messages,
+            stamp: None,
+            ack_policy: AckPolicy::All,
+            expected_offset: None,
+            encoding: Encoding::Messages,
+            delay: None,
+        }
     }
 
     /// The number of its first message.

@@ -9,6 +9,7 @@ mod queueing;
 mod reading;
 mod registering;
 mod replicas;
+mod share_sessions;
 mod transacting;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use super::tasks::Tasks;
 use super::words::{Packet, PartitionKey, Said, broker};
 pub(super) use client::Client;
 pub(super) use reading::Given;
+pub(super) use share_sessions::{SessionEnd, ShareFetch};
 
 /// How long a clean stop may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use liftbridge_commitlog::{DecidedEnds, LogView};
 use liftbridge_partition::RunState;
 use liftbridge_types::{BrokerIncarnation, LeaderEpoch, Offset};
 
-use super::words::{Leadership, PartitionKey, Target, broker, is_output, is_reserved};
+use super::words::{Leadership, OUTPUT, PartitionKey, Target, broker, is_output, is_reserved};
 
 /// A part of the reason for which a replica is offline if its leader lacks committed records.
 const IRRECONCILABLE: &str = "has lost what was committed";
@@ -103,6 +103,11 @@ impl Replica {
     /// Whether transactions write to it.
     pub(super) fn is_output(&self) -> bool {
         is_output(self.probe.route().stream.as_str())
+    }
+
+    /// Whether its server takes itself for the leader of a partition of the queue.
+    pub(super) fn leads_queue(&self) -> bool {
+        self.sight.leads && self.target().name.as_str() == OUTPUT
     }
 
     /// Whether the clients without transactions publish to it and read it.

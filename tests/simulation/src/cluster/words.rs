@@ -137,7 +137,10 @@ pub(super) enum BookmarkTold {
 pub(super) enum QueueTold {
     Taken { sent_at: Duration, delivered: Vec<DeliveredMessage> },
     Settled { sent_at: Duration, delivered: DeliveredMessage, verdict: Verdict, result: SettleResult },
-    Described(Vec<QueuePartition>),
+    Described { sent_at: Duration, partitions: Vec<QueuePartition> },
+    Replayed { sent_at: Duration, number: u64 },
+    NothingToReplay,
+    SeekConfirmed,
 }
 
 /// The answer to a request about schemas, or to messages for the checked stream.

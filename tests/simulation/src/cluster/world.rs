@@ -19,6 +19,7 @@ mod operator;
 mod producer_judging;
 mod producers;
 mod queue_judging;
+mod queue_operator;
 mod queueing;
 mod readers;
 mod reading;

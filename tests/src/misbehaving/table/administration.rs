@@ -24,7 +24,7 @@ pub(super) fn lists(sender: &Sender) -> Script {
             sender.get("/v1/streams?limit=10000", &[]),
             sender.get(&format!("/v1/streams/{WIDE}?limit=10000"), &[]),
             sender.get("/v1/groups?limit=10000", &[]),
-            sender.get(&format!("/console/api/queue?queue={QUEUE}"), &[]),
+            sender.get(&format!("/v1/queues/{QUEUE}"), &[]),
         ],
     };
     spread(sender, requests, sender.scale.calls / 32).deaf()

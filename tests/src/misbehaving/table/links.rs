@@ -29,7 +29,11 @@ pub(super) fn many_patterns(sender: &Sender) -> Script {
     };
     let stars = "*".repeat(sender.scale.names / 32);
     let names = Vec::from_iter((0..sender.scale.names).map(|number| format!("s{number}")));
-    let positions = v1::PositionsRequest { streams: vec![WIDE.to_owned(); sender.scale.names], known_digest: None };
+    let positions = v1::PositionsRequest {
+        streams: vec![WIDE.to_owned(); sender.scale.names],
+        with_states: true,
+        ..Default::default()
+    };
     let requests = [
         describe((0..PATTERNS_MAX).map(|number| format!("{stars}{number}")).collect()),
         describe(names.iter().map(|name| format!("{name}*")).collect()),

@@ -98,3 +98,23 @@ async fn a_ticket_proves_no_right_and_a_new_stream_ends_the_work_of_a_member_who
         root.add(&["allow ada Subscribe stream:orders"]).await;
     }
 }
+
+#[tokio::test]
+async fn discarding_needs_the_rights_of_a_worker_and_the_right_to_read_the_letters() {
+    let (server, root, _data) = guarded(enforcing()).await;
+    let ada = Client::of(&server, "ada").await;
+    assert_eq!(root.put_queue(&["orders"], false).await, Code::Ok);
+    let request = v1::DeadLettersRequest { queue: "billing".into(), ..Default::default() };
+    let rules = [
+        "allow ada JoinConsumerGroup group:billing",
+        "allow ada Subscribe stream:orders",
+        "allow ada Subscribe stream:billing.dead",
+    ];
+    root.add(&rules).await;
+    for rule in rules {
+        root.revoke(&[rule]).await;
+        assert_eq!(code(ada.queues().discard_dead_letters(request.clone()).await), Code::PermissionDenied, "{rule}");
+        root.add(&[rule]).await;
+    }
+    assert_eq!(code(ada.queues().discard_dead_letters(request).await), Code::Ok);
+}

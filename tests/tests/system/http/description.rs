@@ -15,7 +15,10 @@ static DESCRIPTION: LazyLock<Value> =
 pub(super) fn check_answer(method: &Method, path: &str, answer: &Answer) {
     let template = match path.strip_prefix("/v1/streams/").and_then(|rest| rest.split_once('/')) {
         Some((_, rest)) => format!("/v1/streams/{{stream}}/{rest}"),
-        None => path.to_owned(),
+        None => match path.strip_prefix("/v1/queues/") {
+            Some(rest) => format!("/v1/queues/{{queue}}{}", rest.trim_start_matches(|letter| letter != '/')),
+            None => path.to_owned(),
+        },
     };
     let Some(operation) = DESCRIPTION["paths"][template].get(method.as_str().to_lowercase()) else { return };
     let response = operation["responses"].get(answer.status.to_string());
@@ -44,6 +47,7 @@ fn check(schema: &Value, value: &Value) {
         "array" => value.is_array(),
         "string" => value.is_string(),
         "boolean" => value.is_boolean(),
+        "number" => value.is_number(),
         "integer" => value.is_i64() && value.as_i64() >= schema["minimum"].as_i64(),
         other => other == "null" && value.is_null(),
     };

@@ -12,7 +12,7 @@ use crate::output::{Output, printable, table};
 
 /// The most workers that the text names.
 const NAMED_WORKERS_MAX: usize = 10;
-const COLUMNS: [&str; 12] = [
+const COLUMNS: [&str; 15] = [
     "STREAM",
     "PARTITION",
     "BACKLOG",
@@ -25,6 +25,9 @@ const COLUMNS: [&str; 12] = [
     "DEAD",
     "DROPPED",
     "MISSED",
+    "DELAYED",
+    "BLOCKED",
+    "BACKLOG-AGE",
 ];
 
 #[derive(Debug, Serialize)]
@@ -49,6 +52,12 @@ struct PartitionView {
     stream: String,
     partition: u32,
     backlog: Option<u64>,
+    /// For how long the oldest message of the backlog has been due.
+    backlog_age_seconds: Option<u64>,
+    /// The messages that are not due yet.
+    delayed: u64,
+    /// The part of the backlog that waits for an earlier message with the same key.
+    blocked: u64,
     /// The messages in flight.
     given: u64,
     waiting: u64,
@@ -136,6 +145,9 @@ impl PartitionView {
             stream: info.stream,
             partition: info.partition.get(),
             backlog: info.backlog,
+            backlog_age_seconds: info.backlog_age.map(|age| age.as_secs()),
+            delayed: info.delayed,
+            blocked: info.blocked,
             given: info.given,
             waiting: info.waiting,
             leaving: info.leaving,
@@ -154,6 +166,11 @@ impl PartitionView {
         let open_for =
             if has_pending { readable_duration(Duration::from_secs(self.open_for_seconds)) } else { "-".to_owned() };
         let backlog = self.backlog.map_or_else(|| "?".to_owned(), |backlog| backlog.to_string());
+        let backlog_age = match self.backlog_age_seconds {
+            _ if self.backlog == Some(0) => "-".to_owned(),
+            Some(seconds) => readable_duration(Duration::from_secs(seconds)),
+            None => "?".to_owned(),
+        };
         let pending = [self.given, self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
         let done = [self.acked, self.dead, self.dropped, self.missed].map(|number| number.to_string());
         [self.stream.clone(), self.partition.to_string(), backlog]
@@ -161,6 +178,7 @@ impl PartitionView {
             .chain(pending)
             .chain([open_for])
             .chain(done)
+            .chain([self.delayed.to_string(), self.blocked.to_string(), backlog_age])
             .collect()
     }
 }

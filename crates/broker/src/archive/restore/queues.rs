@@ -8,13 +8,14 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use liftbridge_commitlog::Record;
 use liftbridge_coordinator::Machine;
-use liftbridge_metadata_raft::{Queue, QueuedStream};
-use liftbridge_queues::{Head, QueueError, State, StateId, Store, StoreAction, StreamPartition};
+use liftbridge_metadata_raft::{DELAYS_LEVEL, Queue, QueuedStream};
+use liftbridge_queues::{Head, Page, QueueError, State, StateId, Store, StoreAction, StreamPartition};
 use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Plan, Planned};
 use crate::broker::QueueCalls;
+use crate::links::QueueDefinition;
 use crate::queues::targets_of;
 
 /// How long a restore waits for the leaders of `__queues`, which may be new.
@@ -70,10 +71,13 @@ impl QueueCalls<'_> {
                 restored => restored?,
             };
             let own = states.remove(&old.id).into_iter().flatten();
-            let own = try_join_all(own.filter_map(|state| remap_state(plan, state, old, &queue, streams))).await?;
+            let mut own = try_join_all(own.filter_map(|state| remap_state(plan, state, old, &queue, streams))).await?;
+            if self.broker.check_level(DELAYS_LEVEL).is_err() {
+                own.iter_mut().for_each(cut_before_deferred);
+            }
             notes.extend(missing_dead_letters_note(old, &own, streams));
             let deadline = Instant::now() + STORE_TIMEOUT;
-            while let Err(error) = self.restore_states(queue.id, &own).await {
+            while let Err(error) = self.replace_states(queue.id, &own).await {
                 if Instant::now() >= deadline {
                     return Err(error);
                 }
@@ -116,7 +120,12 @@ impl QueueCalls<'_> {
             queue.streams.insert(name, QueuedStream { generation: 0, stream_id, starts });
         }
         if present.is_none() {
-            let mut texts = old.texts().clone();
+            let definition = QueueDefinition::of(old);
+            if definition.needs_delays_level() && self.broker.check_level(DELAYS_LEVEL).is_err() {
+                let reason = format!("`order` and `paused` need feature level {DELAYS_LEVEL}: finalize the upgrade");
+                return Err(QueueError::Invalid(reason));
+            }
+            let mut texts = definition.settings;
             if let Some(target) = old.settings().dead_letter.as_ref().and_then(renamed) {
                 texts.insert("dead-letter".to_owned(), target.to_string());
             }
@@ -131,22 +140,55 @@ impl QueueCalls<'_> {
                     old.name.as_str().escape_debug()
                 )
             }));
+        } else if queue.settings().dead_letter.as_ref().is_some_and(|target| renamed(target).as_ref() == Some(target)) {
+            // Otherwise the restored letters would count as those of a deleted queue with the same name.
+            queue.set_created_at(old.created_at());
         }
         self.commit(queue).await?.ok_or_else(|| QueueError::unavailable("the queue is being changed"))
     }
 
-    async fn restore_states(self, queue: u64, states: &[State]) -> Result<(), QueueError> {
-        let claims = states.iter().map(|state| State { head: state.head, pages: Vec::new() });
-        let loaded = self.ask_store(queue, StoreAction::Load, claims.collect()).await?.states;
-        let terms = BTreeMap::from_iter(loaded.iter().map(|state| (state.head.id, state.head.term)));
-        let change = |State { head, pages }: &State| {
-            Some(State { head: Head { term: *terms.get(&head.id)?, write: 1, ..*head }, pages: pages.clone() })
-        };
-        let saved = self.ask_store(queue, StoreAction::Save, states.iter().filter_map(change).collect()).await?;
-        if saved.states.len() != states.len() {
-            return Err(QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned()));
+    /// Stores states from a backup or from another cluster. A state with which workers have begun here is kept.
+    pub(crate) async fn replace_states(self, queue: u64, states: &[State]) -> Result<(), QueueError> {
+        let loaded = self.ask_store(queue, StoreAction::Load, states.iter().map(claim_of).collect()).await?;
+        let present = BTreeMap::from_iter(loaded.states.iter().map(|state| (state.head.id, state)));
+        let changes =
+            Vec::from_iter(states.iter().filter_map(|state| replacement(present.get(&state.head.id)?, state)));
+        let change_count = changes.len();
+        let saved = self.ask_store(queue, StoreAction::Save, changes).await?;
+        if present.len() == states.len() && saved.states.len() == change_count {
+            Ok(())
+        } else if loaded.is_full {
+            Err(QueueError::Full("the states do not fit: raise `limits.queues.bytes`".to_owned()))
+        } else {
+            Err(QueueError::unavailable("a leader has loaded the queue meanwhile"))
         }
-        Ok(())
+    }
+}
+
+/// A claim is stored without pages, and stays if a crash follows. So it must not pass a message that a page lists.
+fn claim_of(state: &State) -> State {
+    let mut claim = State { head: state.head, pages: Vec::new() };
+    if let Some(first) = state.pages.first() {
+        claim.cut_at(Page::span(first.number).start);
+    }
+    claim
+}
+
+/// The write that turns a state that was just loaded into the wanted one.
+fn replacement(loaded: &State, wanted: &State) -> Option<State> {
+    if loaded.head.totals.delivered > wanted.head.totals.delivered {
+        return None;
+    }
+    let mut pages = BTreeMap::from_iter(loaded.pages.iter().map(|it| (it.number, Page::with_pending(it.number, []))));
+    pages.extend(wanted.pages.iter().map(|page| (page.number, page.clone())));
+    Some(State { head: Head { term: loaded.head.term, write: 1, ..wanted.head }, pages: pages.into_values().collect() })
+}
+
+/// An earlier release cannot read a page with delayed or blocked messages. The queue begins anew at the first such
+/// page.
+fn cut_before_deferred(state: &mut State) {
+    if let Some(first) = state.pages.iter().find(|page| page.has_deferred()) {
+        state.cut_at(Page::span(first.number).start);
     }
 }
 
@@ -196,7 +238,48 @@ fn remap_state(
     Some(async move {
         // New messages will get the offsets after the restored ones, and must not count as done.
         state.cut_at(agreed_end(plan, pointer, epoch, state.head.next_offset).await?);
+        state.release_locks();
         let head = Head { totals: state.head.totals, ..Head::new(id, LeaderEpoch::default(), state.head.next_offset) };
         Ok(State { head, pages: state.pages })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_queues::IfMissing;
+    use liftbridge_types::PartitionId;
+
+    use super::*;
+
+    fn state_with_pending(offset: u64) -> State {
+        let stream_partition = StreamPartition { stream: StreamId::new(1), partition: PartitionId::default() };
+        let id = StateId { queue: 2, generation: 3, stream_partition };
+        let offset = Offset::new(offset);
+        let pages = vec![Page::with_pending(Page::number_of(offset), [offset])];
+        State { head: Head::new(id, LeaderEpoch::default(), Offset::new(9000)), pages }
+    }
+
+    #[test]
+    fn a_crash_after_the_claim_skips_no_message() {
+        assert_eq!(claim_of(&state_with_pending(3000)).head.next_offset, Offset::new(2048));
+    }
+
+    #[test]
+    fn a_replacement_leaves_no_former_page() {
+        let mut store = Store::default();
+        for wanted in [state_with_pending(5), state_with_pending(3000)] {
+            let loaded = store.load(claim_of(&wanted).head, None, IfMissing::Create).unwrap();
+            assert!(store.save(&replacement(&loaded, &wanted).unwrap()));
+            let stored = store.read(wanted.head.id).unwrap();
+            assert_eq!(stored.pages, wanted.pages);
+            assert_eq!(stored.head.next_offset, wanted.head.next_offset);
+        }
+    }
+
+    #[test]
+    fn a_state_with_which_workers_have_begun_is_kept() {
+        let mut loaded = state_with_pending(5);
+        loaded.head.totals.delivered = 1;
+        assert_eq!(replacement(&loaded, &state_with_pending(3000)), None);
+    }
 }

@@ -49,3 +49,6 @@ export const post = (name, body, parameters) => send("POST", name, body, paramet
 
 /** @param {string} name */
 export const streamPath = (name) => `v1/streams/${encodeURIComponent(name)}`;
+
+/** @param {string} name */
+export const queuePath = (name) => `v1/queues/${encodeURIComponent(name)}`;

@@ -4,15 +4,15 @@ import { get, post, send } from "./api.js";
 import { address, askForName, button, element, finder, heading, link, note, paged, row, table } from "./dom.js";
 import { move } from "./moves.js";
 import { queues } from "./queues.js";
-import { count, duration } from "./text.js";
+import { count, duration, figure } from "./text.js";
 
 export const groupLink = ({ id, protocol }) =>
   protocol === "queue" ? link(id, "queue", { queue: id }) : link(id, "group", { group: id, protocol });
 
 /** @type {import("./dom.js").Column[]} */
 export const LAG = [
-  ["Lag in messages", (it) => count(it.lag), "number"],
-  ["Lag in time", (it) => duration(it.lag_seconds), "number"],
+  ["Lag in messages", (it) => figure(it.lag), "number"],
+  ["Lag in time", (it) => duration(it.lag_time_unknown ? null : it.lag_seconds), "number"],
 ];
 
 /** @type {import("./dom.js").Column[]} */

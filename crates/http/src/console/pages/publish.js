@@ -25,6 +25,7 @@ export function publish(visit) {
         .map(header),
       value: base64Of(value),
       waits_for_all: ack === "all",
+      encodes: true,
     };
     fill(outcome, stored(stream, await post("publish", message, { stream })));
   };

@@ -65,7 +65,7 @@ function figures({ name, messages: all, bytes, rates, rate_seconds, groups, sett
     card("Rate, last 15 minutes", `${rate(rates[0] ?? 0)}/s`, chart(samplesOf(rates, rate_seconds))),
     card(
       "Worst lag, while you watch",
-      groups.length ? count(lag) : "–",
+      groups.some((it) => it.lag == null) ? "unknown" : count(groups.length ? lag : null),
       chart(samples, Math.max(60, samples.at(-1).age)),
     ),
   );

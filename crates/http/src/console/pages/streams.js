@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { button, choice, element, finder, link, paged, toned } from "./dom.js";
 import { create } from "./stream_changes.js";
-import { count, rate, size } from "./text.js";
+import { count, figure, rate, size } from "./text.js";
 
 /** The state of a partition as a word in its colour. @param {string} state */
 export const shownState = (state) => toned(state, { ok: "good", "no leader": "bad" }[state] ?? "warn");
@@ -17,7 +17,7 @@ const COLUMNS = [
   ["Size", (it) => size(it.bytes), "number"],
   ["Retention", (it) => it.retention.join(", ") || "no limit"],
   ["Groups", (it) => it.group_count || "–", "number"],
-  ["Worst lag", (it) => count(it.lag), "number"],
+  ["Worst lag", (it) => (it.group_count ? figure(it.lag) : "–"), "number"],
   [
     "State",
     ({ states }) =>

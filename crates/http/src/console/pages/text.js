@@ -3,6 +3,9 @@
 /** @param {number | bigint | string | null} value */
 export const count = (value) => (value == null ? "–" : BigInt(value).toLocaleString("en"));
 
+/** @param {number | null} value */
+export const figure = (value) => (value == null ? "unknown" : count(value));
+
 /** @param {number} value */
 export const rate = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 });
 
@@ -13,8 +16,9 @@ export function size(bytes) {
   return `${rate(bytes / 1024 ** step)} ${["B", "KiB", "MiB", "GiB", "TiB"][step]}`;
 }
 
-/** @param {number} seconds */
+/** @param {number | null} seconds */
 export function duration(seconds) {
+  if (seconds == null) return "unknown";
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
 }

@@ -11,6 +11,7 @@
 use liftbridge_commitlog::Content;
 use thiserror::Error;
 
+use super::DelayRules;
 use crate::errors::PublishError;
 
 /// What a stream asks of each message.
@@ -39,8 +40,10 @@ impl ContentRules {
     }
 
     /// Checks each message that `read` finds, and shows it to `look`. A fault that `read` finds itself comes first.
+    /// Without `delays`, no message is refused for its delay.
     pub(super) fn check_each<T, E: From<RefusedMessage>>(
         &self,
+        delays: Option<DelayRules>,
         mut look: impl FnMut(u32, Content<'_>),
         read: impl FnOnce(&mut dyn FnMut(u32, Content<'_>)) -> Result<T, E>,
     ) -> Result<T, E> {
@@ -50,6 +53,12 @@ impl ContentRules {
                 && let Err(refusal) = self.check(content)
             {
                 first = Some(RefusedMessage { index, refusal });
+            }
+            if first.is_none()
+                && let Some(delays) = &delays
+                && let Err(error) = delays.check(content)
+            {
+                first = Some(RefusedMessage { index, refusal: error.into() });
             }
             look(index, content);
         })?;

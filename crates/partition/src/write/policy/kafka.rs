@@ -5,7 +5,8 @@ use liftbridge_commitlog::{Content, EncodedBatch, KafkaRules};
 use liftbridge_types::{Codec, MESSAGE_BYTES_LIMIT, Offset, StreamSettings};
 use thiserror::Error;
 
-use super::{CheckedBatch, RefusedMessage, StreamPolicy, Writer};
+use super::delays::ignore_in_kafka_batch;
+use super::{CheckedBatch, DelayRules, IfBadDelay, RefusedMessage, StreamPolicy, Writer};
 
 /// The topic configs that limit batches, and their defaults.
 #[allow(missing_docs, reason = "Kafka's manual explains them")]
@@ -100,7 +101,9 @@ impl StreamPolicy {
         batch: &KafkaBatch,
         writer: Writer,
         now: i64,
-        look: impl FnMut(u32, Content<'_>),
+        delays: DelayRules,
+        if_bad_delay: IfBadDelay,
+        mut look: impl FnMut(u32, Content<'_>),
     ) -> Result<CheckedBatch, KafkaRefusal> {
         self.refusal_of(writer).map_or(Ok(()), |text| Err(KafkaRefusal::Writer(text)))?;
         let limit = self.kafka.batch_bytes_max.unwrap_or(topic_config::BATCH_BYTES_DEFAULT);
@@ -119,14 +122,27 @@ impl StreamPolicy {
         };
         let mut content = self.content;
         content.bytes_max = rules.message_bytes_max;
-        let encoded = match rules.is_copy {
-            true => EncodedBatch::of_kafka(batch, &rules).map_err(refusal)?,
-            false => content.check_each(look, |inspect| {
-                EncodedBatch::of_kafka_and_inspect(batch, &rules, inspect).map_err(refusal)
-            })?,
+        if rules.is_copy {
+            let encoded = EncodedBatch::of_kafka(batch, &rules).map_err(refusal)?;
+            let expected_offset = Some(Offset::new(batch.base_offset.cast_unsigned()));
+            return Ok(CheckedBatch { encoded, writer, expected_offset, ignored_delay_count: 0 });
+        }
+        let mut ignored = Vec::new();
+        let note_and_look = |index, message: Content<'_>| {
+            if if_bad_delay == IfBadDelay::Ignore && delays.check(message).is_err() {
+                ignored.push(index);
+            }
+            look(index, message);
         };
-        let expected_offset = rules.is_copy.then(|| Offset::new(batch.base_offset.cast_unsigned()));
-        Ok(CheckedBatch { encoded, writer, expected_offset })
+        let refusing = (if_bad_delay == IfBadDelay::Refuse).then_some(delays);
+        let mut encoded = content.check_each(refusing, note_and_look, |inspect| {
+            EncodedBatch::of_kafka_and_inspect(batch, &rules, inspect).map_err(refusal)
+        })?;
+        if !ignored.is_empty() {
+            let renamed = ignore_in_kafka_batch(batch, &ignored, rules.plain_bytes_max()).map_err(refusal)?;
+            encoded = EncodedBatch::of_kafka_and_inspect(&renamed, &rules, &mut |_, _| {}).map_err(refusal)?;
+        }
+        Ok(CheckedBatch { encoded, writer, expected_offset: None, ignored_delay_count: ignored.len() as u64 })
     }
 
     /// The rules for the records of a batch with this codec.

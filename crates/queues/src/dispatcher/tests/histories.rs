@@ -119,7 +119,9 @@ impl World {
                 let Range { start, end } = delivered.offsets[0];
                 assert_eq!(self.answered.range(start.get()..end.get()).next(), None, "an answered ack is forgotten");
                 assert!(delivered.tries <= 3);
-                self.held.push(delivered);
+                for offsets in &delivered.offsets {
+                    self.held.push(DeliveredOffsets { offsets: vec![offsets.clone()], ..delivered });
+                }
             }
             Step::Answer(which, skipped, count, verdict) if !self.held.is_empty() => {
                 let delivered = self.held[which % self.held.len()].clone();
@@ -173,8 +175,9 @@ proptest! {
 
         [Step::Write(true, true), Step::Crash(9), Step::Pass(60_000), Step::Copy].iter().for_each(|it| world.apply(it));
         while world.queue.offer(world.worker, &[]).is_some() {
+            world.held.clear();
             world.apply(&Step::Take(MESSAGES));
-            world.apply(&Step::Answer(world.held.len() - 1, 0, MESSAGES, 0));
+            (0..world.held.len()).for_each(|which| world.apply(&Step::Answer(which, 0, MESSAGES, 0)));
         }
         world.apply(&Step::Write(true, true));
         prop_assert_eq!(world.ended.len() as u64, MESSAGES);

@@ -69,7 +69,7 @@ fn a_value_passes_if_it_names_a_version_of_its_subject_and_fits() {
             Id,
             "%-value",
             b"{}",
-            "begins with `{`, not with a schema id: use a serializer, or `--schema-check plain`",
+            "begins with `{`, not with a schema id: use a serializer, `publish --encode`, or `--schema-check plain`",
         ),
         ("a", Plain, "%-value", b"\x06", "cannot work with Avro"),
         ("p", Full, "%-value", b"\0\0\0\0\x04\0\x10\x01", FITS),

@@ -81,6 +81,16 @@ async fn the_example_uses_all_five_calls() {
     assert_eq!(lines, [stored.map(str::to_owned), read("Subscribe"), read("Read")].concat());
 }
 
+#[tokio::test]
+async fn a_bad_delay_is_refused_with_the_name_of_its_header() {
+    let fixture = Fixture::with_stream("jobs").await;
+    let mut request = message("jobs", "a");
+    request.headers.insert("Liftbridge-Delay".to_owned(), "soon".into());
+    let status = refusal(&fixture, PUBLISH, request).await;
+    assert_eq!(status.code(), Code::InvalidArgument);
+    assert!(status.message().contains("`Liftbridge-Delay`"), "{status}");
+}
+
 #[test]
 fn only_its_own_content_type_asks_for_flatbuffers() {
     let asks = |value| is_asked_for(&HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(value))]));

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_broker::{
-    DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, PartitionRoute, Queue, QueuePartition, Record,
-    SettleResult, StoredDeadLetter, TakenMessage, named_streams,
+    DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, IfGone, PartitionRoute, Queue, QueuePartition,
+    Record, SettleResult, StoredDeadLetter, TakenMessage, named_streams,
 };
 use liftbridge_proto::{api, v1};
 use liftbridge_queues::{QueueError, RangeResult, Reason, Settlement, StreamPartition, Verdict};
@@ -84,11 +84,14 @@ pub(super) fn definition(queue: &Queue) -> v1::QueueDefinition {
 }
 
 pub(super) fn described(DescribedQueue { queue, workers, partitions, troubles }: DescribedQueue) -> v1::DescribedQueue {
-    let partition = |QueuePartition { stream, progress, backlog, pending_for }| v1::QueuePartition {
+    let partition = |QueuePartition { stream, progress, backlog, backlog_age, pending_for }| v1::QueuePartition {
         stream: stream.to_string(),
         partition: progress.head.id.stream_partition.partition.to_wire(),
         oldest: progress.oldest.get(),
         backlog,
+        backlog_age_ms: backlog_age.map(milliseconds),
+        delayed: progress.delayed,
+        blocked: progress.blocked,
         given: progress.in_flight,
         waiting: progress.waiting,
         leaving: progress.dead_lettering,
@@ -114,6 +117,16 @@ pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, 
     })
 }
 
+pub(super) fn if_gone(wire: &v1::DeadLettersRequest) -> IfGone {
+    if !wire.publishes {
+        IfGone::Keep
+    } else if wire.overwrites {
+        IfGone::Overwrite
+    } else {
+        IfGone::Publish
+    }
+}
+
 pub(super) fn dead_letter_cursor(wire: Option<v1::DeadLettersPlace>) -> Result<DeadLetterCursor, Status> {
     let v1::DeadLettersPlace { partition, offset, end } = wire.unwrap_or_default();
     let partition = PartitionId::from_wire(partition).ok_or_else(|| status::invalid(&"`from` is no partition"))?;
@@ -121,8 +134,8 @@ pub(super) fn dead_letter_cursor(wire: Option<v1::DeadLettersPlace>) -> Result<D
 }
 
 pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
-    let DeadLetters { letters, replayed_count, published_count, next } = found;
-    let letter = |StoredDeadLetter { route, record, letter, is_replayed }| v1::DescribedDeadLetter {
+    let DeadLetters { letters, replayed_count, published_count, discarded_count, next } = found;
+    let letter = |StoredDeadLetter { route, record, letter, is_replayed, obstacle }| v1::DescribedDeadLetter {
         message: Some(message(&route, record)),
         stream: letter.origin.stream,
         partition: letter.origin.partition.to_wire(),
@@ -130,6 +143,7 @@ pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
         tries: letter.tries.into(),
         reason: letter.reason.name().to_owned(),
         error: letter.error,
+        obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
         is_replayed,
     };
     let cursor = |DeadLetterCursor { partition, offset, end }| v1::DeadLettersPlace {
@@ -138,5 +152,5 @@ pub(super) fn dead_letters(found: DeadLetters) -> v1::DeadLettersResponse {
         end: end.map(Offset::get),
     };
     let letters = letters.into_iter().map(letter).collect();
-    v1::DeadLettersResponse { letters, replayed_count, published_count, next: next.map(cursor) }
+    v1::DeadLettersResponse { letters, replayed_count, published_count, discarded_count, next: next.map(cursor) }
 }

@@ -7,12 +7,15 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use liftbridge_auth::{Authorized, Limit};
-use liftbridge_broker::{QueueWorker, SETTLE_TICKETS_MAX, UseQueue};
+use liftbridge_broker::{Broker, QueueWorker, SETTLE_TICKETS_MAX, UseQueue};
 use liftbridge_gate::Caller;
 use liftbridge_proto::v1;
-use liftbridge_queues::{Delivery, LeaveReason, QueueError, RangeResult, SETTLED_OFFSETS_MAX, Settlement, TakeLimits};
+use liftbridge_queues::{
+    Delivery, LeaveReason, QueueError, RangeResult, SETTLED_OFFSETS_MAX, Settlement, TakeLimits, WorkerKind,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{convert, refused};
@@ -31,6 +34,7 @@ pub(super) type Responses = ReceiverStream<Result<v1::WorkResponse, Status>>;
 
 /// One call.
 struct WorkCall {
+    broker: Broker,
     caller: Caller,
     worker: QueueWorker,
     responses: mpsc::Sender<Result<v1::WorkResponse, Status>>,
@@ -49,14 +53,15 @@ impl ApiService {
         let first = first.ok_or_else(|| status::invalid(&"the first request has only `queue` and `member`"))?;
         let used = caller.use_queue(&self.broker, &first.queue).await.map_err(refused)?;
         let slot = caller.open_subscription().map_err(refused)?;
-        let worker = self.broker.queues().join(&used, &first.member).map_err(refused)?;
+        let kind = if first.has_independent_jobs { WorkerKind::IndependentJobs } else { WorkerKind::Stream };
+        let worker = self.broker.queues().join(&used, &first.member, kind).map_err(refused)?;
         let (responses, stream) = mpsc::channel(2);
         let _ = responses.try_send(Ok(v1::WorkResponse::default()));
-        let work = WorkCall { caller: caller.clone(), worker, responses };
+        let work = WorkCall { broker: self.broker.clone(), caller: caller.clone(), worker, responses };
         let stop = self.lifetime.stopping.clone();
         // A task, because a client that does not read must not keep its locks from ending when its right does.
         self.lifetime.tasks.spawn(caller.in_turns(async move {
-            work.run(requests, used, stop.cancelled_owned()).await;
+            work.run(requests, used, stop).await;
             drop(slot);
         }));
         Ok(ReceiverStream::new(stream))
@@ -64,12 +69,7 @@ impl ApiService {
 }
 
 impl WorkCall {
-    async fn run(
-        self,
-        requests: Streaming<v1::WorkRequest>,
-        used: Authorized<UseQueue>,
-        stop: impl Future<Output = ()>,
-    ) {
+    async fn run(self, requests: Streaming<v1::WorkRequest>, used: Authorized<UseQueue>, stop: CancellationToken) {
         let (asks, asked) = mpsc::channel(1);
         let (answers, unanswered) = mpsc::channel(UNANSWERED_MAX);
         let answering = answer(unanswered, self.responses.clone());
@@ -81,11 +81,17 @@ impl WorkCall {
                     Ok(leave_reason) => (None, leave_reason),
                     Err(error) => (Some(error), LeaveReason::Disconnected),
                 },
-                // Neither a stop nor a lost right is the fault of the messages.
-                () = stop => (Some(stopping()), LeaveReason::Closed),
+                () = stop.cancelled() => (None, LeaveReason::Interrupted),
+                // A lost right is not the fault of the messages.
                 Err(error) = self.deliver(asked, used) => (Some(error), LeaveReason::Closed),
                 () = self.responses.closed() => (None, LeaveReason::Disconnected),
             };
+            // A stop also breaks the requests, which looks like a worker that has crashed.
+            let has_said_goodbye = leave_reason == LeaveReason::Closed && end.is_none();
+            if stop.is_cancelled() && !has_said_goodbye {
+                self.worker.leave(LeaveReason::Interrupted);
+                return Some(stopping());
+            }
             self.worker.leave(leave_reason);
             end
         };
@@ -103,7 +109,8 @@ impl WorkCall {
     ) -> Result<LeaveReason, Status> {
         while let Some(v1::WorkRequest { ask, outcomes, closes, .. }) = requests.message().await? {
             if !outcomes.is_empty() {
-                let _ = answers.send(self.worker.settle(&settlements(&outcomes).map_err(refused)?).boxed()).await;
+                let answer = self.broker.queues().settle_for(&self.worker, settlements(&outcomes).map_err(refused)?);
+                let _ = answers.send(answer.boxed()).await;
             }
             if ask.is_some_and(|ask| ask.limit == 0 || asks.try_send(ask).is_err()) {
                 return Err(status::invalid(&"an ask has a `limit`, and comes after the delivery for the one before"));
@@ -159,7 +166,7 @@ impl WorkCall {
     /// `None` if the partition was unloaded meanwhile. Then the message is available again.
     fn wire_handout(
         &self,
-        Delivery { stream_partition, batch, tries, serial, .. }: &Delivery,
+        Delivery { stream_partition, batch, tries, serial, is_suspect, .. }: &Delivery,
     ) -> Option<v1::WorkHandout> {
         let route = self.worker.route(*stream_partition)?;
         Some(v1::WorkHandout {
@@ -168,6 +175,7 @@ impl WorkCall {
             partition: stream_partition.partition.get(),
             subject: route.partition_subject.to_string(),
             serial: *serial,
+            is_suspect: *is_suspect,
             tries: (*tries).into(),
             batch: batch.bytes().clone(),
         })

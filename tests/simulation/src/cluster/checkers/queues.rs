@@ -1,17 +1,28 @@
-//! Rules for each message of a queue:
-//!
-//! - It has one end: one answered ack, or one dead letter. It does not come again after that ack.
-//! - Only its newest ticket counts.
-//! - One leadership delivers it at most [`TRIES`] times, besides releases, and keeps the delay of each retry.
+//! What is known about the messages of a queue. Each submodule has the rules of one subject.
 //!
 //! Answers arrive in any order, so each new fact is checked against all earlier ones.
 
+mod attempts;
+mod delays;
+mod keys;
+mod replays;
+mod seeks;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
-use liftbridge_queues::{Ticket, Verdict as Outcome};
+use liftbridge_queues::{StreamPartition, Ticket, Verdict as Outcome};
+use liftbridge_types::{Offset, Timestamp};
 
 use super::Verdict;
+use crate::cluster::words::PartitionKey;
+use attempts::{History, Try};
+use delays::DelayedMessage;
+use replays::Revival;
+use seeks::Seek;
 
 /// The settings of the queue.
 pub(in crate::cluster) const TRIES: u16 = 3;
@@ -26,145 +37,172 @@ pub(in crate::cluster) struct Exchange {
     pub(in crate::cluster) answered_at: Duration,
 }
 
+/// An offset in a partition of the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cluster) struct Position {
+    pub(in crate::cluster) partition: PartitionKey,
+    pub(in crate::cluster) offset: Offset,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {}", self.offset, self.partition)
+    }
+}
+
+/// A session of one of Kafka's share consumers. Each fetches only once, so it names one attempt of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cluster) struct ShareSession {
+    pub(in crate::cluster) server: u64,
+    pub(in crate::cluster) member: u64,
+}
+
+/// What a worker needs to settle an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Handle {
+    Ticket(Ticket),
+    Session(ShareSession),
+}
+
 /// A message in the answer to a take.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct DeliveredMessage {
-    pub(in crate::cluster) ticket: Ticket,
+    pub(in crate::cluster) position: Position,
+    pub(in crate::cluster) handle: Handle,
     pub(in crate::cluster) tries: u16,
     /// The number in its value.
     pub(in crate::cluster) number: u64,
 }
 
-/// One attempt of a message.
-#[derive(Debug)]
-struct Try {
-    taken: Exchange,
-    /// What its worker has sent. It may count without an answer.
-    sent: Option<Outcome>,
-    confirmed: Option<Exchange>,
+impl DeliveredMessage {
+    pub(in crate::cluster) fn with_ticket(ticket: Ticket, tries: u16, number: u64) -> Self {
+        let StreamPartition { stream, partition } = ticket.stream_partition;
+        let position = Position { partition: PartitionKey { stream, partition }, offset: ticket.offset };
+        Self { position, handle: Handle::Ticket(ticket), tries, number }
+    }
 }
 
-#[derive(Debug, Default)]
-struct History {
-    /// By the serials of their tickets.
-    tries: BTreeMap<u64, Try>,
-    letter_count: u64,
-}
-
-/// The messages of the queue, by their numbers.
+/// The messages of the queue. Most maps have their numbers as keys.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct QueuedMessages {
+    /// The numbers of the messages below the high watermarks.
+    log: BTreeMap<Position, u64>,
     messages: BTreeMap<u64, History>,
-}
-
-/// The upper bits of a serial name the leadership that has made it. Within one, serials rise.
-fn leadership_of(serial: u64) -> u64 {
-    serial >> 30
-}
-
-impl Try {
-    fn confirmed_as(&self, is_wanted: fn(&Outcome) -> bool) -> Option<Exchange> {
-        if self.sent.as_ref().is_some_and(is_wanted) { self.confirmed } else { None }
-    }
-
-    fn acked(&self) -> Option<Exchange> {
-        self.confirmed_as(|outcome| *outcome == Outcome::Ack)
-    }
-
-    fn retried(&self) -> Option<Exchange> {
-        self.confirmed_as(|outcome| matches!(outcome, Outcome::Retry { .. }))
-    }
-}
-
-impl History {
-    /// The later attempts under the same leadership.
-    fn after(&self, serial: u64) -> impl Iterator<Item = &Try> {
-        let later = self.tries.range(serial + 1..);
-        later.take_while(move |(other, _)| leadership_of(**other) == leadership_of(serial)).map(|(_, it)| it)
-    }
-
-    fn check(&self, clocks_differ_by: Duration) -> Verdict {
-        let ack_count = self.tries.values().filter_map(Try::acked).count();
-        if ack_count + usize::from(self.letter_count > 0) > 1 {
-            return Err("has two ends".to_owned());
-        }
-        for (serial, own) in &self.tries {
-            let next = self.after(*serial).next();
-            let mut later =
-                self.tries.values().filter(|it| own.confirmed.is_some_and(|at| at.answered_at < it.taken.sent_at));
-            if own.acked().is_some() && (next.is_some() || later.next().is_some()) {
-                return Err("comes again after its ack".to_owned());
-            }
-            if own.confirmed.zip(next).is_some_and(|(settled, next)| next.taken.answered_at < settled.sent_at) {
-                return Err("is settled with an old ticket".to_owned());
-            }
-            let counted = self.after(*serial).chain([own]).filter(|it| it.sent != Some(Outcome::Release));
-            if counted.count() > TRIES.into() {
-                return Err("has too many tries".to_owned());
-            }
-            let due = own.retried().map(|retry| (retry.sent_at + RETRY).saturating_sub(ROUNDING + clocks_differ_by));
-            if due.zip(next).is_some_and(|(due, next)| next.taken.answered_at < due) {
-                return Err("comes before its delay is over".to_owned());
-            }
-        }
-        Ok(())
-    }
+    delayed: BTreeMap<u64, DelayedMessage>,
+    replays: BTreeMap<u64, Revival>,
+    seek: Option<Seek>,
+    /// When the newest leadership of each partition began.
+    led_since: BTreeMap<PartitionKey, Duration>,
 }
 
 impl QueuedMessages {
+    /// Notes a message below a high watermark, with its time in the log.
+    pub(in crate::cluster) fn on_stored(&mut self, position: Position, number: u64, time: Timestamp) {
+        self.history_at(position, number);
+        if let Some(delayed) = self.delayed.get_mut(&number) {
+            delayed.on_stored(time);
+        }
+    }
+
+    fn history_at(&mut self, position: Position, number: u64) -> &mut History {
+        self.log.insert(position, number);
+        let history = self.messages.entry(number).or_default();
+        history.position = Some(position);
+        history
+    }
+
+    /// Notes one of the `batch_size` messages in an answer.
     pub(in crate::cluster) fn on_delivered(
         &mut self,
-        DeliveredMessage { ticket, tries, number }: DeliveredMessage,
+        delivered: DeliveredMessage,
         taken: Exchange,
+        batch_size: usize,
     ) -> Verdict {
-        let own = Try { taken, sent: None, confirmed: None };
-        match self.messages.entry(number).or_default().tries.insert(ticket.serial, own) {
-            Some(_) => Err(format!("two workers have the ticket {ticket}")),
-            None if !(1..=TRIES).contains(&tries) => Err(format!("{ticket} is delivered as attempt {tries}")),
-            None => Ok(()),
+        let DeliveredMessage { position, handle, tries, number } = delivered;
+        let history = self.history_at(position, number);
+        if history.tries.iter().any(|other| other.handle == handle) {
+            return Err(format!("{position} is delivered twice with {handle:?}"));
         }
+        if !(1..=TRIES).contains(&tries) {
+            return Err(format!("{position} is delivered as attempt {tries}"));
+        }
+        history.add(Try {
+            handle,
+            delivery_count: tries,
+            batch_size,
+            taken,
+            sent: None,
+            confirmed: None,
+            has_outlasted_leader: false,
+        });
+        self.check_due(number)?;
+        self.check_not_skipped(position, taken)
     }
 
     pub(in crate::cluster) fn on_sent(&mut self, delivered: DeliveredMessage, outcome: Outcome) {
         self.try_of(delivered).sent = Some(outcome);
     }
 
-    pub(in crate::cluster) fn on_confirmed(&mut self, delivered: DeliveredMessage, exchange: Exchange) {
-        self.try_of(delivered).confirmed.get_or_insert(exchange);
+    pub(in crate::cluster) fn on_new_leader(&mut self, partition: PartitionKey, now: Duration) {
+        self.led_since.insert(partition, now);
     }
 
-    fn try_of(&mut self, DeliveredMessage { ticket, number, .. }: DeliveredMessage) -> &mut Try {
-        self.messages.get_mut(&number).and_then(|it| it.tries.get_mut(&ticket.serial)).expect("it was delivered")
+    /// Returns whether the partition got another leader while the worker had the message.
+    pub(in crate::cluster) fn on_confirmed(&mut self, delivered: DeliveredMessage, settled: Exchange) -> bool {
+        let led_since = self.led_since.get(&delivered.position.partition).copied().unwrap_or_default();
+        let own = self.try_of(delivered);
+        own.confirmed.get_or_insert(settled);
+        own.has_outlasted_leader = own.taken.sent_at <= led_since;
+        (own.taken.answered_at..settled.sent_at).contains(&led_since)
     }
 
-    /// Returns how many dead letters the message has now.
-    pub(in crate::cluster) fn on_letter(&mut self, number: u64) -> u64 {
-        let history = self.messages.entry(number).or_default();
-        history.letter_count += 1;
-        history.letter_count
+    fn try_of(&mut self, delivered: DeliveredMessage) -> &mut Try {
+        let history = self.messages.get_mut(&delivered.number).expect("it was delivered");
+        history.tries.iter_mut().find(|own| own.handle == delivered.handle).expect("it was delivered")
     }
 
-    /// Checks all that is known about a message. A clock that jumps ahead shortens a delay.
+    /// Notes a dead letter, and checks that it is not one too many.
+    pub(in crate::cluster) fn on_letter(&mut self, number: u64, now: Duration) -> Verdict {
+        self.messages.entry(number).or_default().letters.push(now);
+        let count = self.messages[&number].letters.len();
+        if count > 1 + self.revival_count(number) {
+            return Err(format!("message {number} has {count} dead letters"));
+        }
+        Ok(())
+    }
+
+    /// Checks all that is known about a message. A clock that jumps ahead shortens the delay of a retry.
     pub(in crate::cluster) fn check(&self, number: u64, clocks_differ_by: Duration) -> Verdict {
         let history = &self.messages[&number];
-        history.check(clocks_differ_by).map_err(|broken| format!("message {number} {broken}: {history:?}"))
+        let checked = history.check(self.revival_count(number), clocks_differ_by);
+        checked.map_err(|broken| format!("message {number} {broken}: {history:?}"))
     }
 
     /// When the attempt before this one was confirmed as a retry, under the same leadership.
-    pub(in crate::cluster) fn retried_before(
-        &self,
-        DeliveredMessage { ticket, number, .. }: DeliveredMessage,
-    ) -> Option<Duration> {
-        let (serial, before) = self.messages[&number].tries.range(..ticket.serial).next_back()?;
-        if leadership_of(*serial) != leadership_of(ticket.serial) {
-            return None;
-        }
-        before.retried().map(|retry| retry.answered_at)
+    pub(in crate::cluster) fn retried_before(&self, delivered: DeliveredMessage) -> Option<Duration> {
+        self.messages[&delivered.number].retried_before(delivered.handle)
     }
 
-    /// Whether it is a dead letter, or a worker has sent an ack for it.
-    pub(in crate::cluster) fn may_have_ended(&self, number: u64) -> bool {
-        let is_acked = |history: &History| history.tries.values().any(|it| it.sent == Some(Outcome::Ack));
-        self.messages.get(&number).is_some_and(|history| history.letter_count > 0 || is_acked(history))
+    /// The messages that lack an end, although they were due when every clock had reached `slowest_clock`.
+    pub(in crate::cluster) fn unfinished(&self, slowest_clock: Timestamp) -> Vec<Position> {
+        let mut unfinished = Vec::new();
+        for (&position, &number) in &self.log {
+            let revived_at = self.revivals(number).filter_map(Revival::counts_from).max();
+            let has_ended = self.messages[&number].may_have_ended(revived_at);
+            if !has_ended && !self.may_be_skipped(position) && self.is_due(number, slowest_clock) {
+                unfinished.push(position);
+            }
+        }
+        unfinished
+    }
+
+    fn revivals(&self, number: u64) -> impl Iterator<Item = &Revival> {
+        let by_seek = self.messages[&number].position.and_then(|position| self.revival_by_seek(position));
+        self.replays.get(&number).into_iter().chain(by_seek)
+    }
+
+    /// How often replays and seeks may have made a message begin anew.
+    fn revival_count(&self, number: u64) -> usize {
+        self.revivals(number).map(Revival::request_count).sum()
     }
 }

@@ -7,6 +7,7 @@ use liftbridge_kafka_codec::messages::{
 };
 use liftbridge_kafka_codec::{Call, ErrorCode, Frame, Records, RequestHeader, decode_response, read_body, read_length};
 use liftbridge_types::{AckPolicy, Offset};
+use tokio::io::DuplexStream;
 
 use super::Client;
 use crate::cluster::medium::Stored;
@@ -22,15 +23,46 @@ const HEARTBEAT_VERSION: i16 = 1;
 /// The buffer of a connection. It is small, so that frames cross it in pieces.
 const BUFFER_BYTES: usize = 1000;
 
+/// Sends one request. `None` if the listener closes the connection.
+pub(super) async fn call_on<C: Call>(connection: &mut DuplexStream, version: i16, request: &C) -> Option<C::Response> {
+    let header = RequestHeader { key: C::API.key, version, correlation_id: 1, client_id: String::new() };
+    Frame::write_all(&[header.request(request)], connection).await.ok()?;
+    let length = read_length(connection).await.ok()?;
+    Some(decode_response::<C>(&header, read_body(connection, length).await.ok()?).expect("a response is valid"))
+}
+
+/// The messages in a response from an offset on, without the markers of transactions.
+pub(super) fn unpack(fetched: Records, target: &Target, from: Offset) -> Read {
+    let mut read = Read { way: ReadWay::Kafka, partition: target.key, from, records: Vec::new(), end: None };
+    let mut bytes = fetched.into_bytes();
+    while !bytes.is_empty() {
+        let batch = KafkaBatch::take_from(&mut bytes).expect("a fetched batch is valid");
+        let base = batch.end_offset() - i64::from(batch.head().last_offset_delta) - 1;
+        read.end = Some(Offset::new(batch.end_offset().cast_unsigned()));
+        let unpacked = batch.records(usize::MAX).expect("a fetched batch can be unpacked");
+        let visited = unpacked.visit(|_, record| {
+            let offset = Offset::new(base.cast_unsigned()).plus(record.offset_delta.into());
+            if offset >= from && !batch.head().is_control {
+                read.records.push((offset, record.value.unwrap_or_default().to_vec()));
+            }
+            Ok(())
+        });
+        visited.expect("fetched records are valid");
+    }
+    read
+}
+
 impl Client {
-    /// `None` if the listener does not serve yet, or closes the connection.
-    async fn call<C: Call>(&self, version: i16, request: &C) -> Option<C::Response> {
-        let (mut near, far) = tokio::io::duplex(BUFFER_BYTES);
+    /// `None` if the listener does not serve yet.
+    pub(super) fn connect(&self) -> Option<DuplexStream> {
+        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         tokio::spawn(self.kafka.serve_local(far)?);
-        let header = RequestHeader { key: C::API.key, version, correlation_id: 1, client_id: String::new() };
-        Frame::write_all(&[header.request(request)], &mut near).await.ok()?;
-        let length = read_length(&mut near).await.ok()?;
-        Some(decode_response::<C>(&header, read_body(&mut near, length).await.ok()?).expect("a response is valid"))
+        Some(near)
+    }
+
+    /// Sends a request on a connection of its own.
+    pub(super) async fn call<C: Call>(&self, version: i16, request: &C) -> Option<C::Response> {
+        call_on(&mut self.connect()?, version, request).await
     }
 
     /// Stores a parcel. Kafka's error codes do not say whether it may be stored, so only an ack is reported.
@@ -81,24 +113,7 @@ impl Client {
             self.say(Said::OutOfRange { partition: target.key, offset: from });
         }
         answer.error_code.check().ok()?;
-        let (mut bytes, mut records) = (answer.records.into_bytes(), Vec::new());
-        let mut end = None;
-        while !bytes.is_empty() {
-            let batch = KafkaBatch::take_from(&mut bytes).expect("a fetched batch is valid");
-            let base = batch.end_offset() - i64::from(batch.head().last_offset_delta) - 1;
-            end = Some(Offset::new(batch.end_offset().cast_unsigned()));
-            let unpacked = batch.records(usize::MAX).expect("a fetched batch can be unpacked");
-            let visited = unpacked.visit(|_, record| {
-                let offset = Offset::new(base.cast_unsigned()).plus(record.offset_delta.into());
-                records.extend(
-                    (offset >= from && !batch.head().is_control)
-                        .then(|| (offset, record.value.unwrap_or_default().to_vec())),
-                );
-                Ok(())
-            });
-            visited.expect("fetched records are valid");
-        }
-        self.say(Said::Read(Read { way: ReadWay::Kafka, partition: target.key, from, records, end }));
+        self.say(Said::Read(unpack(answer.records, &target, from)));
         Some(())
     }
 

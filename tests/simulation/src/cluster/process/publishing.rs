@@ -6,7 +6,7 @@ use liftbridge_commitlog::BatchBuilder;
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, Stamp};
 
 use super::Client;
-use crate::cluster::parcel::{Encoding, Parcel};
+use crate::cluster::parcel::{Delay, Encoding, Parcel};
 use crate::cluster::words::{Said, Target, key_of};
 
 impl Client {
@@ -76,7 +76,7 @@ fn messages_of(parcel: &Parcel) -> impl Iterator<Item = Message> {
     parcel.messages.iter().map(move |(value, id)| Message {
         key: Some(Bytes::copy_from_slice(&[key_of(value)])),
         value: Bytes::from(value.clone()),
-        headers: Vec::from_iter(id.map(header)),
+        headers: id.map(header).into_iter().chain(parcel.delay.map(Delay::header)).collect(),
     })
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_dice::Dice;
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, Timestamp};
 
 use super::World;
 use crate::cluster::checkers::{Ages, LeaderClock, Stamp};
@@ -115,6 +115,17 @@ impl World {
         for off in self.servers.values().map(|server| server.clock_off + server.clock_error) {
             self.clocks.extremes = (self.clocks.extremes.0.min(off), self.clocks.extremes.1.max(off));
         }
+        self.rules.queued.on_clocks_moved(self.fastest_clock());
+    }
+
+    /// The latest time that a server's clock shows now.
+    pub(super) fn fastest_clock(&self) -> Timestamp {
+        self.servers.values().map(|server| server.wall(self.now)).max().expect("a world has servers")
+    }
+
+    /// The earliest time that a server's clock showed at `time`, if none was set since.
+    pub(super) fn slowest_clock_at(&self, time: Duration) -> Timestamp {
+        self.servers.values().map(|server| server.wall(time)).min().expect("a world has servers")
     }
 
     /// Sets all clocks right.

@@ -60,6 +60,11 @@ impl World {
         if self.queueing.is_on {
             self.drain_queue()?;
             self.become_well()?;
+            if self.try_seek()? {
+                self.become_well()?;
+                self.drain_queue()?;
+                self.become_well()?;
+            }
         }
         if self.registering.is_on {
             self.list_versions_everywhere()?;

@@ -146,6 +146,7 @@ impl World {
         let Leadership { epoch, .. } = leadership;
         self.trace.tell(format!("{:?} server {number} leads {partition} in epoch {epoch}", self.now));
         self.rules.leaders.on_leads(partition, leadership)?;
+        self.rules.queued.on_new_leader(partition, self.now);
         self.suspect(number, partition);
         self.check_kept(number, partition, Some(epoch))
     }

@@ -56,7 +56,7 @@ impl World {
     }
 
     fn on_acked(&mut self, request: &Request, number: u64, origin: Origin, first: Offset) -> Result<(), String> {
-        let Parcel { messages, stamp, ack_policy, expected_offset, encoding } = &request.parcel;
+        let Parcel { messages, stamp, ack_policy, expected_offset, encoding, .. } = &request.parcel;
         let (partition, is_committed) = (origin.partition, *ack_policy == AckPolicy::All);
         if expected_offset.is_some_and(|expected| expected != first) {
             return Err(format!("a message that was to be at {expected_offset:?} is at {first}"));

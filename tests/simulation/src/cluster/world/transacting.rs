@@ -220,7 +220,10 @@ impl World {
     /// Puts messages of no transaction between the others.
     pub(super) fn write_plain(&mut self) -> Result<(), String> {
         let Some(target) = self.some_target(Replica::is_output) else { return Ok(()) };
-        let parcel = self.new_output(target.key, None);
+        let mut parcel = self.new_output(target.key, None);
+        if self.queueing.is_on && target.name.as_str() == OUTPUT {
+            self.delay_by_chance(&mut parcel);
+        }
         self.serve_anywhere(|client| async move { drop(client.write(Dialect::Native, &target, &parcel).await) })
     }
 

@@ -7,7 +7,7 @@ use liftbridge_transactions::{AbortCause, Dialect, Name, Outcome};
 use liftbridge_types::Offset;
 
 use super::World;
-use crate::cluster::checkers::Verdict;
+use crate::cluster::checkers::{Position, Verdict};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::network::Meddling;
 use crate::cluster::parcel::number_of;
@@ -101,7 +101,7 @@ impl World {
         let number = number_of(&seen.value).unwrap_or_default();
         self.rules.transactions.on_stored(partition, seen.offset, number)?;
         if self.queueing.is_on && self.stream_of(partition) == OUTPUT {
-            self.queueing.stored.insert((partition, seen.offset), number);
+            self.rules.queued.on_stored(Position { partition, offset: seen.offset }, number, seen.time);
         }
         let has_unseen = || self.unseen.iter().any(|key| self.stream_of(*key) == TRANSACTIONS);
         if self.rules.transactions.has_joined(number) || self.excuses(Excuse::Unseen, has_unseen()) {

@@ -155,7 +155,7 @@ async fn state(server: &Server) -> Vec<String> {
         state.push(ask_as_root(server, &format!("GET {path}"), "").await.to_string());
     }
     // These answers also have rates and ages, which change by themselves.
-    for path in ["/v1/streams", "/console/api/queues"] {
+    for path in ["/v1/streams", "/v1/queues"] {
         let answer = ask_as_root(server, &format!("GET {path}"), "").await;
         let rows = answer.as_object().unwrap().values().filter_map(Value::as_array).flatten();
         let names = String::from_iter(rows.map(|row| row["name"].to_string()));

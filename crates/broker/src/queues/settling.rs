@@ -1,0 +1,163 @@
+//! Takes verdicts at any server, and brings each to the leader of its partition. That may not be the server that has
+//! delivered the message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_auth::Authorized;
+use liftbridge_queues::{QueueError, RangeResult, SettleTickets, Settlement, Ticket, Verdict};
+use tokio::time::Instant;
+
+use super::UseQueue;
+use super::taking::TakenMessage;
+use super::worker::{QueueWorker, check_accepts_workers, settle};
+use crate::broker::{Broker, QueueCalls};
+use crate::queue_state::QueueInner;
+
+/// The most tickets of one request.
+pub const SETTLE_TICKETS_MAX: usize = 10_000;
+/// How long verdicts wait for a leader to load their partitions.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What has become of the verdict for one ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettleResult {
+    /// It is stored.
+    Ok,
+    /// The ticket no longer counts.
+    Expired,
+    /// It may or may not count. The worker can send it again.
+    Unavailable,
+}
+
+impl SettleResult {
+    fn of(result: &RangeResult) -> Self {
+        if result.is_in_doubt {
+            Self::Unavailable
+        } else if result.expired.is_empty() {
+            Self::Ok
+        } else {
+            Self::Expired
+        }
+    }
+}
+
+fn in_doubt() -> RangeResult {
+    RangeResult { expired: Vec::new(), is_in_doubt: true }
+}
+
+fn expired(settlement: Settlement) -> RangeResult {
+    RangeResult { expired: vec![settlement.offsets], is_in_doubt: false }
+}
+
+impl QueueCalls<'_> {
+    /// Hands verdicts to the leaders, and waits until they are stored.
+    ///
+    /// # Errors
+    /// When there are too many, or a ticket is one of another queue. Then no verdict counts.
+    pub async fn settle(
+        self,
+        request: &Authorized<UseQueue>,
+        verdicts: Vec<(Ticket, Verdict)>,
+    ) -> Result<Vec<SettleResult>, QueueError> {
+        let UseQueue(queue) = request.request();
+        check_accepts_workers(queue)?;
+        if verdicts.len() > SETTLE_TICKETS_MAX {
+            return Err(QueueError::Invalid(format!("one request settles at most {SETTLE_TICKETS_MAX} tickets")));
+        }
+        if let Some((ticket, _)) = verdicts.iter().find(|(ticket, _)| ticket.queue != queue.id) {
+            return Err(QueueError::Invalid(format!("`{ticket}` is a ticket of another queue")));
+        }
+        let settlements = verdicts.into_iter().map(|(ticket, verdict)| Settlement::of(ticket, verdict));
+        let results = self.settle_at_leaders(queue.id, settlements.collect()).await;
+        Ok(results.iter().map(SettleResult::of).collect())
+    }
+
+    /// Releases messages of one take that do not reach their worker. Their attempts do not count.
+    pub fn release(self, messages: &[TakenMessage]) {
+        if let Some(first) = messages.first() {
+            let settlements = messages.iter().map(|message| Settlement::of(message.ticket, Verdict::Release));
+            self.settle_in_background(first.ticket.queue, settlements.collect());
+        }
+    }
+
+    pub(super) fn settle_in_background(self, queue: u64, settlements: Vec<Settlement>) {
+        if !settlements.is_empty() {
+            let broker = self.broker.clone();
+            self.node.runtime.spawn(async move { broker.queues().settle_at_leaders(queue, settlements).await });
+        }
+    }
+
+    /// Applies the verdicts of a connected worker: at once in the partitions that are served here. The future forwards
+    /// the other ones, and has all results when they are stored.
+    pub fn settle_for(
+        self,
+        worker: &QueueWorker,
+        settlements: Vec<Settlement>,
+    ) -> impl Future<Output = Vec<RangeResult>> + use<> {
+        let local = worker.settle(&settlements);
+        let queue = worker.queue_id();
+        // The deadline of the worker's call is not that of these verdicts.
+        let broker = Broker::of(self.node.clone());
+        async move {
+            let results = local.await;
+            let mut elsewhere = Vec::new();
+            for (settlement, result) in settlements.into_iter().zip(&results) {
+                if result.is_none() {
+                    elsewhere.push(settlement);
+                }
+            }
+            let mut forwarded = broker.queues().settle_at_leaders(queue, elsewhere).await.into_iter();
+            results.into_iter().filter_map(|result| result.or_else(|| forwarded.next())).collect()
+        }
+    }
+
+    async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<RangeResult> {
+        let mut results = vec![in_doubt(); settlements.len()];
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        for (position, settlement) in settlements.into_iter().enumerate() {
+            let Settlement { stream_partition, .. } = settlement;
+            // The id of a stream is the index of its creation.
+            let is_known = self.node.member.agreement.carried_out().get() >= stream_partition.stream.get();
+            match self.leader_of(stream_partition) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((position, settlement)),
+                Err(_) if is_known && self.node.replicas.streams.get_by_id(stream_partition.stream).is_none() => {
+                    results[position] = expired(settlement);
+                }
+                Err(_) => {}
+            }
+        }
+
+        let calls = by_leader.into_iter().map(|(leader, own)| async move {
+            let (positions, settlements): (Vec<_>, _) = own.into_iter().unzip();
+            let answer = self.node.member.ask(&leader, SettleTickets { queue, settlements }).await;
+            positions.into_iter().zip(answer.unwrap_or_default())
+        });
+        for (position, result) in join_all(calls).await.into_iter().flatten() {
+            results[position] = result;
+        }
+        results
+    }
+
+    /// Loads the queue if needed, because its tickets may be in the saved state.
+    pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<RangeResult> {
+        let Ok(queue) = self.wait_for_version(queue, queue).await else { return vec![in_doubt(); settlements.len()] };
+        let active = self.activate(&queue);
+        let mut wanted = BTreeSet::from_iter(settlements.iter().map(|settlement| settlement.stream_partition));
+        wanted.retain(|stream_partition| {
+            let stream = self.node.replicas.streams.get_by_id(stream_partition.stream);
+            stream.is_none_or(|stream| queue.streams.contains_key(&stream.name))
+        });
+        let are_served = |inner: &QueueInner| wanted.iter().all(|it| inner.serves(*it)).then_some(());
+        active.wait_until(Instant::now() + LOAD_TIMEOUT, are_served).await;
+
+        let results = settle(active, None, &settlements).await;
+        let result = |(result, settlement): (Option<RangeResult>, Settlement)| match result {
+            Some(result) => result,
+            None if wanted.contains(&settlement.stream_partition) => in_doubt(),
+            None => expired(settlement),
+        };
+        results.into_iter().zip(settlements).map(result).collect()
+    }
+}

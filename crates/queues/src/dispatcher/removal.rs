@@ -1,0 +1,76 @@
+//! Messages that leave the log before they are done. They count as missed.
+
+use std::ops::Range;
+
+use liftbridge_types::Offset;
+
+use super::{Dispatcher, Offer, OfferKind};
+use crate::state::{PendingRange, Phase, StreamPartition};
+
+impl Dispatcher {
+    /// The log no longer has the offered offsets before `log_start`.
+    pub fn skip_removed(&mut self, offer: &Offer, log_start: Offset) {
+        let stream_partition = offer.stream_partition;
+        let end = offer.offsets.end.min(log_start);
+        self.drop_removed(stream_partition, log_start);
+        match offer.kind {
+            OfferKind::New => {
+                self.set_next_offset(stream_partition, end);
+                self.count_missed(stream_partition, end.since(offer.offsets.start));
+            }
+            OfferKind::Keys => {
+                if !self.waits_for_unknown_key(offer, &(offer.offsets.start..end), |_| 0) {
+                    self.read_keys_from(stream_partition, end);
+                }
+            }
+            OfferKind::Available | OfferKind::DueTimes => {}
+        }
+    }
+
+    /// Gives up the messages before `log_start` that wait, so that they no longer fill `open-max` or hold a key. One in
+    /// flight can still be acked.
+    pub fn drop_removed(&mut self, stream_partition: StreamPartition, log_start: Offset) {
+        let removed = Offset::ZERO..log_start;
+        let waits = |pending: &PendingRange| matches!(pending.phase, Phase::Available | Phase::Waiting { .. });
+        for pending in self.pending.cut(stream_partition, &removed, waits) {
+            self.miss(stream_partition, &pending.offsets);
+        }
+
+        let deferred_count = self.remove_deferred(stream_partition, &removed);
+        self.count_missed(stream_partition, deferred_count);
+        if deferred_count > 0
+            && let Some(order) = self.partitions.get_mut(&stream_partition).and_then(|it| it.order.as_mut())
+        {
+            order.locks.forget_before(log_start);
+        }
+    }
+
+    /// Makes the deferred messages among `offsets` done, and returns how many there were.
+    pub(super) fn remove_deferred(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> u64 {
+        let mut total = 0;
+        for page in Vec::from_iter(self.deferred.pages(stream_partition, offsets).map(|(id, _)| id)) {
+            let count = self.deferred.remove(page, offsets);
+            if count > 0 {
+                self.on_delayed_changed(page);
+            }
+            total += count;
+        }
+        total
+    }
+
+    /// The log no longer has these messages, which were taken out of the pending ranges.
+    pub(super) fn miss(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) {
+        if !offsets.is_empty() {
+            self.finish(stream_partition, offsets).totals.missed += offsets.end.since(offsets.start);
+        }
+    }
+
+    pub(super) fn count_missed(&mut self, stream_partition: StreamPartition, count: u64) {
+        if count > 0
+            && let Some(partition) = self.partitions.get_mut(&stream_partition)
+        {
+            partition.head.totals.missed += count;
+            self.schedule_save(stream_partition);
+        }
+    }
+}

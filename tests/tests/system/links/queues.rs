@@ -1,0 +1,195 @@
+//! What a queue delivers after a failover.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use liftbridge_client::{Job, Outgoing, Queue};
+use liftbridge_proto::v1::PositionsRequest;
+use liftbridge_proto::v1::links_client::LinksClient;
+use liftbridge_tests::damage;
+use liftbridge_tests::server::{Options, within};
+use tempfile::TempDir;
+use tonic::transport::Endpoint;
+
+use super::{Site, messages, mirrored, until};
+
+const MONTH: Duration = Duration::from_hours(30 * 24);
+
+impl Site {
+    async fn start_at_level_16() -> Self {
+        let directory = TempDir::new().unwrap();
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/repairs-v16");
+        damage::copy_tree(&fixture, &directory.path().join("data"));
+        Self::start_in(directory, Options::default().with_config("clustering.upgrade.finalize: manual")).await
+    }
+
+    async fn publish_delayed(&self, value: &'static str, delay: Duration) {
+        let message = Outgoing::new(value).header("Liftbridge-Delay", delay.as_secs().to_string());
+        self.client.publish_acked("orders", message).await.unwrap();
+    }
+
+    async fn worker(&self) -> Queue {
+        self.client.queue("billing").at_once(9).open().await.unwrap()
+    }
+
+    /// These are the next jobs, and they get their acks.
+    async fn finish(&self, values: &str) {
+        let mut worker = self.worker().await;
+        for value in values.split_whitespace() {
+            expect(&mut worker, value).await.ack().await.unwrap();
+        }
+    }
+
+    async fn until_no_backlog(&self) {
+        let backlog = async || self.client.describe_queue("billing").await.ok()?.partitions.first()?.backlog;
+        until(backlog, |backlog| *backlog == Some(0)).await;
+    }
+}
+
+async fn expect(worker: &mut Queue, value: &str) -> Job {
+    let job = within(value, worker.next()).await.unwrap();
+    assert_eq!(job.message().value, value);
+    job
+}
+
+#[tokio::test]
+async fn after_a_switch_a_delayed_message_comes_at_its_time_and_no_finished_job_comes_again() {
+    let (eu, us) = mirrored("--retention-max-age 1000h").await;
+    eu.link("us", &us).await;
+    eu.run("queues create billing --streams orders").await;
+    eu.publish_delayed("next-month", MONTH).await;
+    let delay = Duration::from_secs(8);
+    let began = Instant::now();
+    eu.publish_delayed("soon", delay).await;
+    eu.publish("orders", "a b").await;
+    eu.finish("a b").await;
+    us.run("links switch orders").await;
+    us.finish("soon").await;
+    assert!(began.elapsed() >= delay);
+
+    // The position is still that of the first message, and only the state has changed.
+    eu.run("links switch orders").await;
+    eu.publish("orders", "c").await;
+    eu.finish("c").await;
+    assert_eq!(eu.client.describe_queue("billing").await.unwrap().partitions[0].delayed, 1);
+}
+
+#[tokio::test]
+async fn after_a_takeover_a_delayed_message_comes_at_its_time_and_no_finished_job_comes_again() {
+    let (eu, us) = mirrored("").await;
+    let delay = Duration::from_secs(16);
+    let began = Instant::now();
+    eu.publish_delayed("soon", delay).await;
+    eu.publish("orders", "running a b").await;
+    eu.run("queues create billing --streams orders --start earliest").await;
+    let mut worker = eu.worker().await;
+    let _running = expect(&mut worker, "running").await;
+    for value in ["a", "b"] {
+        expect(&mut worker, value).await.ack().await.unwrap();
+    }
+    let copy = async || us.client.describe_queue("billing").await.ok()?.partitions.pop();
+    until(copy, |copy| copy.as_ref().is_some_and(|it| it.backlog == Some(0) && it.waiting == 1)).await;
+    assert_eq!(messages(&us.client, "orders").await, messages(&eu.client, "orders").await, "the times are kept");
+
+    eu.proxy.cut(true);
+    us.run("links takeover orders --yes").await;
+    us.finish("running soon").await;
+    assert!(began.elapsed() >= delay);
+    us.publish("orders", "c").await;
+    us.finish("c").await;
+}
+
+#[tokio::test]
+async fn a_state_is_copied_from_a_restarted_source_and_survives_a_kill_of_the_mirror() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start());
+    eu.run("streams create orders --retention-max-age 1000h").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.publish_delayed("next-month", MONTH).await;
+    eu.publish("orders", "a b").await;
+    eu.finish("a b").await;
+    let eu = eu.killed_and_started().await;
+    us.link("eu", &eu).await;
+    us.run("links mirror eu orders").await;
+    us.until_values("orders", "next-month a b").await;
+    us.until_no_backlog().await;
+
+    eu.proxy.cut(true);
+    let us = us.killed_and_started().await;
+    us.run("links takeover orders --yes").await;
+    us.publish("orders", "c").await;
+    us.finish("c").await;
+    assert_eq!(us.client.describe_queue("billing").await.unwrap().partitions[0].delayed, 1);
+}
+
+#[tokio::test]
+async fn the_messages_of_a_key_keep_their_order_and_their_tries_after_a_switch() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.run("queues create billing --streams orders --order key").await;
+    eu.publish("orders", "a=1 a=2 b=1").await;
+    let mut worker = eu.worker().await;
+    let first = expect(&mut worker, "a=1").await;
+    expect(&mut worker, "b=1").await.ack().await.unwrap();
+    first.retry_after(Duration::from_secs(2), "not now").await.unwrap();
+    drop(worker);
+
+    us.run("links switch orders").await;
+    let mut worker = us.worker().await;
+    let first = expect(&mut worker, "a=1").await;
+    assert_eq!(first.tries(), 2);
+    us.publish("orders", "c=1").await;
+    expect(&mut worker, "c=1").await.ack().await.unwrap();
+    first.ack().await.unwrap();
+    expect(&mut worker, "a=2").await.ack().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_ordered_queue_does_not_stop_the_positions_of_a_mirror_below_level_17() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start_at_level_16());
+    eu.run("streams create parcels").await;
+    us.link("eu", &eu).await;
+    us.run("links mirror eu parcels").await;
+    eu.run("queues create ordered --streams parcels --order key").await;
+    eu.run("queues create plain --streams parcels --order none --tries 77").await;
+    us.until_output("queues describe plain", "77").await;
+    us.until_output("links status", "`queue/ordered` is ordered or paused").await;
+
+    let channel = Endpoint::from_shared(format!("http://{}", eu.server.grpc)).unwrap().connect().await.unwrap();
+    let of_older_release = PositionsRequest { streams: vec!["parcels".to_owned()], ..PositionsRequest::default() };
+    let answer = LinksClient::new(channel).positions(of_older_release).await.unwrap().into_inner();
+    let [plain] = answer.groups.try_into().unwrap();
+    assert_eq!(plain.name, "plain");
+    assert!(!plain.settings.contains_key("order"));
+
+    us.run("cluster upgrade finalize --yes").await;
+    us.until_output("queues list", "ordered").await;
+}
+
+#[tokio::test]
+async fn a_restore_keeps_a_delayed_message_and_below_level_17_repeats_the_jobs_behind_it() {
+    let store = TempDir::new().unwrap();
+    let path = store.path().display();
+    let config = format!("storage.tiered.remote: {{type: local, path: '{path}'}}");
+    let (old, new, held) = tokio::join!(
+        Site::start_with(Options::default().with_config(config)),
+        Site::start(),
+        Site::start_at_level_16()
+    );
+    old.run("streams create orders --retention-max-age 1000h").await;
+    old.run("queues create billing --streams orders").await;
+    old.run("queues create ordered --streams orders --order key").await;
+    old.publish_delayed("next-month", MONTH).await;
+    old.publish("orders", "a b").await;
+    old.finish("a b").await;
+    old.publish("orders", "c").await;
+    old.run("backup create monday").await;
+
+    let restore = format!("restore --from file://{path} --backup monday --as old-% --copy --yes");
+    new.run(&restore).await;
+    new.finish("c").await;
+    assert_eq!(new.client.describe_queue("billing").await.unwrap().partitions[0].delayed, 1);
+
+    let said = held.run(&restore).await;
+    assert!(said.contains("the queue `ordered` is left out"), "{said}");
+    held.finish("next-month a b c").await;
+}

@@ -1,0 +1,77 @@
+//! What a command reads: the value or the whole message, decoded or not.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use liftbridge_client::{Client, ReceivedMessage};
+use liftbridge_schemas::Decoded;
+use tokio::sync::Mutex;
+
+use crate::decoding::{Decoding, Encoded};
+use crate::message_view::MessageView;
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(super) enum InputForm {
+    /// The value of the message.
+    Value,
+    /// The message with its key and all headers, as `subscribe --format json` writes it.
+    Json,
+}
+
+pub(super) enum NoInput {
+    /// The value does not fit its schema, or the registry refuses to give that.
+    Undecodable(String),
+    /// No server answers, which is not the fault of the message.
+    Outage(String),
+}
+
+impl InputForm {
+    pub(super) fn write(self, message: &ReceivedMessage, decoded: Option<Decoded>) -> Result<Bytes, NoInput> {
+        match self {
+            Self::Value => Ok(decoded.map_or_else(|| message.value.clone(), |decoded| decoded.json.into())),
+            Self::Json => {
+                let mut view = MessageView::received(message);
+                if let Some(decoded) = decoded {
+                    view.decode(Ok(decoded));
+                }
+                let json = serde_json::to_string(&view).map_err(|error| NoInput::Undecodable(error.to_string()))?;
+                Ok((json + "\n").into())
+            }
+        }
+    }
+}
+
+/// Decodes the values of all streams of the queue.
+pub(super) struct Decoders {
+    client: Client,
+    by_stream: Mutex<BTreeMap<String, Decoding>>,
+}
+
+impl Decoders {
+    pub(super) fn new(client: &Client) -> Self {
+        Self { client: client.clone(), by_stream: Mutex::default() }
+    }
+
+    /// `None` for a tombstone, and for a value without a schema.
+    pub(super) async fn decode(&self, message: &ReceivedMessage) -> Result<Option<Decoded>, NoInput> {
+        let mut by_stream = self.by_stream.lock().await;
+        // After a failure it is not put back, because the checks of the stream may have changed.
+        let mut decoding = match by_stream.remove(&message.stream) {
+            Some(decoding) => decoding,
+            None => Decoding::begin(&self.client, &message.stream)
+                .await
+                .map_err(|error| NoInput::Outage(error.to_string()))?,
+        };
+        let headers = Vec::from_iter(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
+        let encoded = Encoded { value: &message.value, has_key: message.key.is_some(), headers: &headers };
+        let decoded = if decoding.expects_schema(&encoded) { decoding.decode(&encoded).await } else { None };
+        match decoded.transpose() {
+            Ok(decoded) => {
+                by_stream.insert(message.stream.clone(), decoding);
+                Ok(decoded)
+            }
+            Err(reason) if decoding.schemas.outage().is_some() => Err(NoInput::Outage(reason)),
+            Err(reason) => Err(NoInput::Undecodable(reason)),
+        }
+    }
+}

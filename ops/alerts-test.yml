@@ -282,6 +282,55 @@ tests:
               description: "`liftbridge_table_full` is 1 for user:ada in cursors on a."
               runbook_url: docs/alerts.md#liftbridgetablefull
 
+  - name: queues stand still, and only the paused ones may
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_queue_backlog{queue="billing",stream="orders"}', values: 7+0x20}
+      - {series: 'liftbridge_queue_backlog_age_seconds{queue="billing",stream="orders"}', values: 0+60x20}
+      - {series: 'liftbridge_queue_paused{queue="billing",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_backlog{queue="archived",stream="orders"}', values: 200+0x20}
+      - {series: 'liftbridge_queue_waiting{queue="mail",stream="orders"}', values: 3+0x20}
+      - {series: 'liftbridge_queue_members{queue="mail",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_given_total{queue="mail",stream="orders"}', values: 3+0x20}
+      - {series: 'liftbridge_queue_backlog{queue="polled",stream="orders"}', values: 900+0x20}
+      - {series: 'liftbridge_queue_backlog_age_seconds{queue="polled",stream="orders"}', values: 20+0x20}
+      - {series: 'liftbridge_queue_waiting{queue="polled",stream="orders"}', values: 3+0x20}
+      - {series: 'liftbridge_queue_members{queue="polled",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_given_total{queue="polled",stream="orders"}', values: 0+9x20}
+      - {series: 'liftbridge_queue_waiting{queue="staffed",stream="orders"}', values: 3+0x20}
+      - {series: 'liftbridge_queue_members{queue="staffed",stream="orders"}', values: 2+0x20}
+      - {series: 'liftbridge_queue_paused{queue="paused",stream="orders"}', values: 1+0x20}
+      - {series: 'liftbridge_queue_backlog_age_seconds{queue="paused",stream="orders"}', values: 0+60x20}
+      - {series: 'liftbridge_queue_waiting{queue="paused",stream="orders"}', values: 3+0x20}
+      - {series: 'liftbridge_queue_members{queue="paused",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_queue_paused{queue="paused",stream="old"}', values: 1+0x20}
+      - {series: 'liftbridge_queue_backlog{queue="paused",stream="old"}', values: 7+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeQueueBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: billing, stream: orders}
+            exp_annotations:
+              summary: Messages have waited for a worker of their queue for more than 5 minutes.
+              description: billing is 20m 0s behind in orders.
+              runbook_url: docs/alerts.md#liftbridgequeuebehind
+      - alertname: LiftbridgeQueueAgeUnknown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: archived, stream: orders}
+            exp_annotations:
+              summary: A queue has a backlog, and its oldest message cannot be read.
+              description: 200 messages of orders wait for archived.
+              runbook_url: docs/alerts.md#liftbridgequeueageunknown
+      - alertname: LiftbridgeQueueRetriesWithoutWorkers
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mail}
+            exp_annotations:
+              summary: Messages wait for another attempt, and their queue has no worker.
+              description: 3 retries wait in mail.
+              runbook_url: docs/alerts.md#liftbridgequeueretrieswithoutworkers
+
   - name: the owner of one queue has lost a right
     interval: 1m
     input_series:

@@ -161,6 +161,43 @@ groups:
           description: '{{ $value | printf "%.0f" }} messages have failed in {{ $labels.queue }} within 15 minutes.'
           runbook_url: docs/alerts.md#liftbridgedeadletters
 
+      - alert: LiftbridgeQueueBehind
+        expr: >-
+          max by (job, queue, stream) (liftbridge_queue_backlog_age_seconds) > 300
+          unless max by (job, queue, stream) (liftbridge_queue_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Messages have waited for a worker of their queue for more than 5 minutes.
+          description: "{{ $labels.queue }} is {{ $value | humanizeDuration }} behind in {{ $labels.stream }}."
+          runbook_url: docs/alerts.md#liftbridgequeuebehind
+
+      - alert: LiftbridgeQueueAgeUnknown
+        expr: >-
+          max by (job, queue, stream) (liftbridge_queue_backlog) > 0
+          unless max by (job, queue, stream) (liftbridge_queue_backlog_age_seconds)
+          unless max by (job, queue, stream) (liftbridge_queue_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A queue has a backlog, and its oldest message cannot be read.
+          description: "{{ $value }} messages of {{ $labels.stream }} wait for {{ $labels.queue }}."
+          runbook_url: docs/alerts.md#liftbridgequeueageunknown
+
+      # A worker that polls by HTTP is a member only during its calls, so its deliveries count as a sign of life.
+      - alert: LiftbridgeQueueRetriesWithoutWorkers
+        expr: >-
+          sum by (job, queue) (liftbridge_queue_waiting) > 0
+          and max by (job, queue) (liftbridge_queue_members) == 0
+          unless sum by (job, queue) (increase(liftbridge_queue_given_total[5m])) > 0
+          unless max by (job, queue) (liftbridge_queue_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Messages wait for another attempt, and their queue has no worker.
+          description: "{{ $value }} retries wait in {{ $labels.queue }}."
+          runbook_url: docs/alerts.md#liftbridgequeueretrieswithoutworkers
+
       - alert: LiftbridgeQueueMissesMessages
         expr: sum by (job, queue, stream) (increase(liftbridge_queue_missed_total[15m])) > 0
         labels: {severity: critical}

@@ -60,7 +60,7 @@ enum Way {
 }
 
 /// Each way with its name, and its messages in a round as a share of those in the measurements of gRPC.
-const WAYS: [(Way, &str, f64); 17] = [
+const WAYS: [(Way, &str, f64); 18] = [
     (Way::Pipelined, "gRPC, pipelined", 0.3),
     (Way::Unary, "gRPC, 32 unary calls", 0.025),
     (Way::Batches, "gRPC, batches", 1.5),
@@ -73,6 +73,7 @@ const WAYS: [(Way, &str, f64); 17] = [
     (Way::CheckedBatches(SchemaType::Json), "gRPC, batches, checked by JSON Schema", 0.4),
     (Way::Consuming(Consuming::Subscription), "gRPC, a subscription", 0.5),
     (Way::Consuming(Consuming::Batches), "gRPC, reading batches", 3.0),
+    (Way::Consuming(Consuming::Queue), "gRPC, a worker of a queue", 3.0),
     (Way::Consuming(Consuming::HttpPages), "HTTP, pages of 1000 messages", 0.1),
     (Way::Consuming(Consuming::KafkaFetches), "Kafka, fetches of 1 MiB", 1.5),
     (Way::Consuming(Consuming::SetCursors), "gRPC, 32 cursors set at once", 0.01),

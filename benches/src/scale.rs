@@ -26,6 +26,8 @@ pub struct Scale {
     pub idle_streams: u32,
     /// How many producers publish one message each to one partition.
     pub producers: u64,
+    /// How many delayed messages wait in a queue.
+    pub delayed_messages: u64,
     /// How long the server with unused streams is observed.
     pub idle_time: Duration,
     /// How long a user is measured beside each row of misbehaving clients.
@@ -46,6 +48,7 @@ impl Scale {
             nats_messages: 2_000_000,
             idle_streams: 10_000,
             producers: 1_000_000,
+            delayed_messages: 1_000_000,
             idle_time: Duration::from_secs(10),
             misbehaving_time: Duration::from_millis(1200),
         }
@@ -64,6 +67,7 @@ impl Scale {
             nats_messages: 100_000,
             idle_streams: 500,
             producers: 10_000,
+            delayed_messages: 100_000,
             idle_time: Duration::from_secs(2),
             misbehaving_time: Duration::from_millis(300),
         }

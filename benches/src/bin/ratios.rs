@@ -25,7 +25,7 @@ enum Group {
     Publish,
     /// Publishing with stamps or message ids beside publishing without them.
     Idempotence,
-    /// A member of a queue beside a subscription, and a publisher beside idle queues.
+    /// A worker of a queue: plain, with order by key, and beside delayed messages. A publisher beside idle queues.
     Queues,
     /// Streams that check messages against a schema beside one that does not.
     Schemas,

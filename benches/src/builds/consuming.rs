@@ -1,4 +1,4 @@
-//! What consumers do in a round: they read a stream from its start, or keep their positions.
+//! What consumers do in a round: they read a stream from its start, work on a queue, or keep their positions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use super::{Build, UNARY_CALLS};
 use crate::Failure;
 use crate::grpc::connection::READ;
 use crate::grpc::subscribe::subscribe;
+use crate::queues::{QUEUE, Retries, changes, settle};
 
 /// The messages in the stream. No round reads more.
 pub(super) const STORED: u64 = 600_000;
@@ -27,6 +28,7 @@ static NEXT_POSITION: AtomicU64 = AtomicU64::new(0);
 pub(super) enum Consuming {
     Subscription,
     Batches,
+    Queue,
     HttpPages,
     KafkaFetches,
     SetCursors,
@@ -44,6 +46,7 @@ impl Build {
                 return tokio::spawn(subscribe(self.connection.clone(), count)).await?.map(|()| count);
             }
             Consuming::Batches => return self.read_batches(count).await,
+            Consuming::Queue => return self.work_on_queue(count).await,
             Consuming::HttpPages => return read_pages(listeners, count).await,
             Consuming::KafkaFetches => return fetch_by_kafka(listeners, count).await,
             Consuming::SetCursors => try_join_all(names.map(|name| self.set_cursor(name, each))).await,
@@ -60,6 +63,13 @@ impl Build {
             read += reader.next().await.ok_or("the server has ended the read")??.records().count() as u64;
         }
         Ok(read)
+    }
+
+    async fn work_on_queue(&self, count: u64) -> Result<u64, Failure> {
+        self.client.create_queue(QUEUE, changes(READ)).await?;
+        tokio::spawn(settle(self.client.clone(), count, Retries::None)).await??;
+        self.client.delete_queue(QUEUE).await?;
+        Ok(count)
     }
 
     async fn set_cursor(&self, cursor: String, times: u64) -> Result<(), Failure> {

@@ -90,4 +90,17 @@ def test_pages_and_strangers_on_a_network_cannot_change_anything(tmp_path, watch
     url = f"{server.url}/v1/streams/weather"
     assert refusal(httpx.delete(url, headers={"Origin": "https://example.com"}, **PLAIN_HTTP)) == (403, "forbidden")
     assert refusal(httpx.delete(url, **PLAIN_HTTP)) == (401, "unauthorized")
+    for path in ["queues", "queues/billing/replay", "queues/billing/discard"]:
+        change = {"url": f"{server.url}/v1/{path}", "json": {"all": True}, **PLAIN_HTTP}
+        assert refusal(httpx.post(headers={"Origin": "https://example.com"}, **change)) == (403, "forbidden")
+        assert refusal(httpx.post(**change)) == (401, "unauthorized")
     assert httpx.get(url, **PLAIN_HTTP).status_code == 200
+
+
+def test_a_listed_page_may_send_the_headers_of_a_delay(tmp_path, watched):
+    server = watched(Server(tmp_path, {"http.origins": "*"}))
+    server.start()
+    names = "liftbridge-delay, liftbridge-deliver-at"
+    asked = {"Origin": server.url, "Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": names}
+    answer = httpx.options(f"{server.url}/v1/streams/weather/publish", headers=asked, **PLAIN_HTTP)
+    assert answer.headers["Access-Control-Allow-Headers"] == names

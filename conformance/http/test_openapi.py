@@ -14,7 +14,8 @@ HERE = Path(__file__).parent
 
 
 def test_schemathesis_finds_no_failure(server, tmp_path, full):
-    server.admin("queues", "create", "billing", "--streams", "weather")
+    for queue in ("billing", "spare", "doomed"):
+        server.admin("queues", "create", queue, "--streams", "weather")
     server.admin("groups", "seek", "readers", "--stream", "weather", "--to", "earliest")
     server.create("spare")
     server.create("doomed")

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 pytest.register_assert_rewrite("server", "parts", "brokers", "clients", "share_requests", "stream_changes")
+pytest.register_assert_rewrite("share_behaviours", "share_workers")
 
 from brokers import ApacheKafka, Brokers, Liftbridge  # noqa: E402
 from server import run  # noqa: E402

@@ -128,6 +128,8 @@ def by_routes(server, stream: str) -> Iterator[Attempt]:
         ],
         "delete /v1/streams/{stream}": [{}],
         "post /v1/streams/{stream}/empty": [{}],
+        "post /v1/queues": [{"json": {"name": "letters", "streams": ["orders"], "settings": {"dead-letter": stream}}}],
+        "patch /v1/queues/{queue}": [{"json": {"settings": {"dead-letter": stream}}}],
     }
     with httpx.Client(base_url=server.url, **PLAIN_HTTP) as client:
         paths = client.get("/openapi.json").json()["paths"]
@@ -138,11 +140,11 @@ def by_routes(server, stream: str) -> Iterator[Attempt]:
             if method not in {"get", "head", "parameters"}
         }
         others = {route for route in routes if re.search("/v1/(groups|queues|auth)/", route)}
-        assert routes - others == set(requests), "these routes are not tried"
+        assert routes == others | set(requests), "these routes are not tried"
         for route, variants in requests.items():
             method, path = route.split()
             for request in variants:
-                answer = client.request(method, path.format(stream=stream), **request)
+                answer = client.request(method, path.format(stream=stream, queue="mail"), **request)
                 is_refused = answer.is_error or '"error"' in answer.text
                 name = f"{route} {json.dumps(request['json'])}" if method == "patch" else route
                 yield Attempt(name, answer.text if is_refused else None)

@@ -357,6 +357,7 @@ def test_a_real_prometheus_fills_every_panel_and_notices_a_dead_server(full, new
     cluster = start_with_group(new_cluster({"groups.consumer.timeout": "1h", "clustering.session.timeout": "5s"}))
     cluster.a.admin("streams", "create", "single", "--partitions", "3", "--replication-factor", "1")
     cluster.a.admin("streams", "create", "strict", "--replication-factor", "3", "--min-isr", "3")
+    cluster.a.admin("queues", "create", "jobs", "--streams", "weather", "--dead-letter", "drop")
     address, file = cluster.a.reserve_address(), tmp_path / "prometheus.yml"
     job = {"job_name": "liftbridge", "static_configs": [{"targets": [server.http for server in cluster]}]}
     intervals = {"scrape_interval": "1s", "evaluation_interval": "1s"}

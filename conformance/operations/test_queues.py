@@ -93,6 +93,38 @@ def test_a_queue_reads_from_the_archive_and_goes_on_after_a_restore(folder, tier
         assert work(new, 1) == [1]
 
 
+@pytest.mark.parametrize("case", ["first look", "known age", "with a worker"])
+def test_a_queue_says_that_the_archive_is_away(folder, tiered, case):
+    server = tiered(folder)
+    server.admin("streams", "create", "weather", *SOON_COLD)
+    archive(server, range(50))
+    server.admin("queues", "create", "billing", "--streams", "weather")
+    # The restart empties the caches.
+    server.stop()
+    server.start()
+
+    def partition():
+        return server.shown("queues", "describe", "billing")["partitions"][0]
+
+    if case == "known age":
+        wait_until(lambda: partition()["backlog_age_seconds"] is not None, "the age")
+    directory = Path(folder.url.removeprefix("file://"))
+    away = directory.rename(directory.with_suffix(".away"))
+    if case == "with a worker":
+        answer = httpx.post(f"{server.url}/v1/queues/billing/take", params={"wait": 3}, timeout=DEADLINE)
+        assert not answer.json().get("messages")
+
+    assert "archive" in wait_until(lambda: partition()["trouble"], "the trouble")
+    assert partition()["backlog"] == 50
+    age = server.metric('liftbridge_queue_backlog_age_seconds{queue="billing",stream="weather"}')
+    assert age > 0 if case == "known age" else age is None
+
+    away.rename(directory)
+    assert work(server, 1) == [0]
+    wait_until(lambda: partition()["trouble"] is None, "the end of the trouble")
+    assert partition()["backlog_age_seconds"] is not None
+
+
 def test_a_restored_queue_is_never_ahead_of_its_dead_letters(folder, tiered, tmp_path_factory):
     old = tiered(folder, "old")
     old.admin("streams", "create", "weather", *SOON_COLD)
@@ -185,3 +217,31 @@ def test_queues_wait_for_their_feature_level(new_server):
     server.admin("cluster", "upgrade", "finalize", "--yes")
     server.admin("queues", "create", "billing", "--streams", "weather")
     assert work(server, 1) == [0]
+
+
+def test_a_replay_that_one_partition_refuses_does_not_repeat_the_others(server):
+    server.admin("streams", "create", "orders", "--partitions", "2")
+    server.admin("queues", "create", "billing", "--streams", "orders", "--open-max", "1")
+    for partition in "01":
+        server.admin("publish", "orders", "dies", "--partition", partition)
+        settle(server, take(server, 1), "reject")
+    wait_for_letters(server, 2)
+    server.admin("publish", "orders", "fills open-max", "--partition", "0")
+    assert take(server, 1)
+
+    url = f"{server.url}/v1/queues/billing"
+    assert httpx.post(f"{url}/replay", json={"all": True}, timeout=DEADLINE).is_error
+    assert [it["original"]["partition"] for it in httpx.get(f"{url}/dead").json()["letters"]] == [0]
+
+
+def test_a_discard_spares_the_letters_before_its_start(server):
+    server.admin("streams", "create", "orders")
+    server.admin("queues", "create", "billing", "--streams", "orders")
+    for _ in range(2):
+        server.admin("publish", "orders", "dies")
+        settle(server, take(server, 1), "reject")
+    wait_for_letters(server, 2)
+
+    url = f"{server.url}/v1/queues/billing"
+    second = httpx.get(f"{url}/dead?limit=1").json()["next"]
+    assert httpx.post(f"{url}/discard", json={"all": True, "from": second}).json()["discarded"] == 1

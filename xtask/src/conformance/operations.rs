@@ -41,7 +41,9 @@ pub(crate) fn run(arguments: &OperationsArguments) -> Result<(), Failure> {
 pub(crate) fn console(arguments: &OperationsArguments) -> Result<(), Failure> {
     let pictures = pytest::folder(SUITE)?.join("pictures");
     run_command(
-        command(arguments)?.args(["test_console.py", "test_console_tasks.py"]).env("CONSOLE_PICTURES", &pictures),
+        command(arguments)?
+            .args(["test_console.py", "test_console_queues.py", "test_console_tasks.py"])
+            .env("CONSOLE_PICTURES", &pictures),
     )?;
     println!("the pictures are in {}", pictures.display());
     Ok(())

@@ -214,7 +214,10 @@ impl QueueCalls<'_> {
         // A queue with reports needs no originals.
         let mut left = if queue.settings().reports { BTreeMap::new() } else { self.redeliver(queue, &letters).await };
         // The other letters are marked in spite of a failure. Otherwise each repeated call would run their jobs again.
-        let mut failure = None;
+        let mut failure = left.values().find_map(|reason| match reason {
+            NotRedelivered::Failed(error) => Some(error.clone()),
+            NotRedelivered::Gone => None,
+        });
 
         let mut replayed = BTreeSet::new();
         let mut copies = BTreeMap::new();

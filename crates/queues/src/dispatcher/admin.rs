@@ -2,6 +2,7 @@
 
 use liftbridge_types::Offset;
 
+use super::ordering::UNKNOWN_KEY;
 use super::{Dispatcher, Receipt};
 use crate::error::QueueError;
 use crate::progress::Progress;
@@ -22,7 +23,8 @@ impl Dispatcher {
 
         // A skipped message that is being dead-lettered still gets its letter. The exception is a partition that cannot
         // be read, because a seek is the operator's way past damage.
-        let is_stuck = self.partitions.get(&stream_partition).is_some_and(|partition| partition.trouble.is_some());
+        let trouble = self.partitions.get(&stream_partition).and_then(|partition| partition.trouble.as_deref());
+        let is_stuck = trouble.is_some_and(|trouble| trouble != UNKNOWN_KEY);
         let stays = |pending: &PendingRange| matches!(pending.phase, Phase::DeadLettering { .. }) && !is_stuck;
         let mut passed = self.pending.cut(stream_partition, &(Offset::ZERO..offset), |pending| !stays(pending));
         passed.extend(self.pending.cut(stream_partition, &(offset..Offset::MAX), |_| true));

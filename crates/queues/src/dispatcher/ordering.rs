@@ -15,6 +15,7 @@ use crate::key_locks::KeyLocks;
 use crate::log_slice::{KeyHash, LogSlice};
 use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
 
+pub(super) const UNKNOWN_KEY: &str = "a running job's message has left the stream, so all keys wait for that job";
 /// How often a partition looks whether the job with an unknown key has ended.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -154,8 +155,7 @@ impl Dispatcher {
             .filter_map(|it| it.within(offsets))
             .any(is_unknown);
         if waits {
-            let trouble = "a running job's message has left the stream, so all keys wait until that job has ended";
-            self.postpone(offer, UNKNOWN_KEY_PAUSE, Some(trouble.to_owned()));
+            self.postpone(offer, UNKNOWN_KEY_PAUSE, Some(UNKNOWN_KEY.to_owned()));
         }
         waits
     }

@@ -20,6 +20,7 @@ impl Dispatcher {
             }
             OfferKind::Keys => {
                 if !self.waits_for_unknown_key(offer, &(offer.offsets.start..end), |_| 0) {
+                    self.note_trouble(stream_partition, None);
                     self.read_keys_from(stream_partition, end);
                 }
             }

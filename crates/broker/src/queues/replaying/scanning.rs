@@ -107,7 +107,7 @@ impl QueueCalls<'_> {
 
         let later = PartitionId::new(from.partition.get() + 1).filter(|id| stream.partition(*id).is_some());
         found.next = if span.end < end.min(high_watermark) {
-            Some(DeadLetterCursor { offset: span.end, end: Some(end), ..*from })
+            Some(DeadLetterCursor { offset: span.end.max(from.offset), end: Some(end), ..*from })
         } else {
             later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() })
         };

@@ -1,6 +1,7 @@
 //! One message that a worker holds, and the answer to its outcome.
 
 use std::fmt::Display;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,10 @@ pub struct Settled {
     receipt: Receipt,
     offset: Offset,
 }
+
+// It only reads the results behind its lock, and no code of the caller runs while that lock is held.
+impl UnwindSafe for Settled {}
+impl RefUnwindSafe for Settled {}
 
 impl Job {
     pub(super) fn new(message: ReceivedMessage, handout: Arc<Handout>) -> Self {

@@ -37,7 +37,10 @@ def work(server, count):
 
 
 def wait_for_letters(server, count):
-    wait_until(lambda: server.shown("queues", "describe", "billing")["partitions"][0]["dead"] == count, "dead letters")
+    def dead():
+        return sum(it["dead"] for it in server.shown("queues", "describe", "billing")["partitions"])
+
+    wait_until(lambda: dead() == count, "dead letters")
 
 
 @pytest.mark.parametrize("client", ["go", "with_gufo.py", "with_python_liftbridge.py"])

@@ -109,6 +109,12 @@ enum NotRedelivered {
     Failed(QueueError),
 }
 
+impl NotRedelivered {
+    fn error(&self) -> Option<QueueError> {
+        if let Self::Failed(error) = self { Some(error.clone()) } else { None }
+    }
+}
+
 /// What a replay does with one letter.
 enum ReplayStep {
     Redelivered,
@@ -214,10 +220,7 @@ impl QueueCalls<'_> {
         // A queue with reports needs no originals.
         let mut left = if queue.settings().reports { BTreeMap::new() } else { self.redeliver(queue, &letters).await };
         // The other letters are marked in spite of a failure. Otherwise each repeated call would run their jobs again.
-        let mut failure = left.values().find_map(|reason| match reason {
-            NotRedelivered::Failed(error) => Some(error.clone()),
-            NotRedelivered::Gone => None,
-        });
+        let mut failure = left.values().find_map(NotRedelivered::error);
 
         let mut replayed = BTreeSet::new();
         let mut copies = BTreeMap::new();

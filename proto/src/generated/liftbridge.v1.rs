@@ -7916,7 +7916,7 @@ pub struct TicketOutcome {
     pub ticket: ::prost::alloc::string::String,
     #[prost(enumeration = "QueueOutcome", tag = "2")]
     pub outcome: i32,
-    /// With RETRY and REJECT. The first 1,024 bytes are kept.
+    /// With RETRY and REJECT. Of more than 1,024 bytes, the start and the end are kept.
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
     /// With RETRY, instead of the queue's delay.

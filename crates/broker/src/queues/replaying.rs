@@ -75,7 +75,7 @@ pub enum ReplayObstacle {
     NewerValue,
     /// It was made without `dead-letter-body`.
     #[error("its stream no longer has the original, and the letter has no copy: it can only be discarded")]
-    NoBody,
+    BodyLeftOut,
     /// Its stream was deleted, or taken out of the queue.
     #[error("its stream is deleted or is no stream of the queue: add that stream, or discard the letter")]
     NoStream,
@@ -306,7 +306,7 @@ impl QueueCalls<'_> {
             return Ok(ReplayStep::Kept(ReplayObstacle::NoStream));
         };
         if !stored.letter.has_body {
-            return Ok(ReplayStep::Kept(ReplayObstacle::NoBody));
+            return Ok(ReplayStep::Kept(ReplayObstacle::BodyLeftOut));
         }
         // A search for the key would prove nothing: its tombstone may be gone, and a value may come after the search.
         if stream.settings.compact_enabled && stored.record.key.is_some() && if_gone != IfGone::Overwrite {

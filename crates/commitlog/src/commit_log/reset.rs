@@ -1,8 +1,9 @@
 //! Empties a log and lets it continue at a later offset.
 //!
-//! Records that are not committed are cut off. Committed ones go as by retention, so the end of the log never falls
-//! below the high watermark: a replica that failed in between would give those offsets again. Then a checkpoint states
-//! that an empty log begins at the new start, and the empty file is removed.
+//! The end of the log must never fall below what is committed: a replica that failed in between would give those
+//! offsets again. So the records before the high watermark go as by retention. In a log that reaches the new start, all
+//! records before that start do, because its high watermark may lag. The other records are cut off. Then a checkpoint
+//! states that an empty log begins at the new start, and the empty file is removed.
 
 use liftbridge_types::Offset;
 
@@ -22,7 +23,8 @@ impl CommitLog {
     pub fn reset(&mut self, start: Offset) -> Result<(), AppendError> {
         // After a trim, the log may start inside its first segment.
         let first = self.shared.segments().first().map_or(self.log_start(), |first| first.base());
-        self.truncate(self.high_watermark().min(start).max(first))?;
+        let cut = if self.log_end() >= start { start } else { self.high_watermark() };
+        self.truncate(cut.max(first))?;
         let end = self.log_end();
         if end > first {
             self.remove_all_records()?;
@@ -133,6 +135,30 @@ mod tests {
         assert_eq!(log.leader_epochs(), [(LeaderEpoch::new(4), Offset::new(100))]);
         let read = log.view().reader(Offset::ZERO).read(Offset::MAX, 1024).unwrap();
         assert_eq!(read[0].header().base_offset, Offset::new(100));
+    }
+
+    #[test]
+    fn a_log_that_reaches_the_new_start_does_so_after_a_power_cut_at_any_operation() {
+        for start in [2, 3].map(Offset::new) {
+            for after in 0..100 {
+                let volume = FaultyVolume::new(after);
+                let mut log = open(&volume);
+                for value in ["a", "b", "c"] {
+                    append(&mut log, value, 3);
+                }
+                log.park(Offset::ZERO).unwrap();
+                volume.cut_power(Some(after));
+                let done = log.reset(start).is_ok();
+                drop(log);
+                volume.crash();
+                let log = open(&volume);
+                assert!(log.log_end() >= start, "after {after}: ends at {}", log.log_end());
+                assert!(log.high_watermark() <= log.log_start(), "after {after}: a record counts as committed");
+                if done {
+                    check(&log, start.get(), start.get());
+                }
+            }
+        }
     }
 
     #[test]

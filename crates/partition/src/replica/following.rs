@@ -179,8 +179,10 @@ impl Following<'_> {
         tracing::info!(stream = %route.stream, partition = %route.partition, %start,
             "too far behind: going on where the leader's log starts");
         // This replica may have every committed record. Then it can be elected before the leader's producers arrive.
+        // Its own high watermark may lag, but the leader has removed only committed records. If this log has other
+        // records there, the replica is not in sync, and gets the leader's producers before it can be.
         if self.open.log.log_end() >= start {
-            match self.open.save_producers(self.open.context.published_state.seen().high_watermark) {
+            match self.open.save_producers(start) {
                 // Only the reset makes room. The state then says that it lacks stamps.
                 Err(AppendError::Storage(error)) if error.shortage().is_some() => {}
                 saved => saved?,

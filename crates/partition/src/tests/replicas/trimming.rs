@@ -145,15 +145,33 @@ async fn a_replica_that_was_cut_off_passes_archived_records_only_when_it_knows_o
 
 #[tokio::test]
 async fn a_replica_that_is_emptied_and_then_killed_and_elected_knows_its_producers() {
-    let mut replicas = replicas(2).await;
-    let stamp = Stamp::from_wire((7, 0, 0), None, false).ok();
-    let message = || vec![Publish { stamp, ack_policy: AckPolicy::All, ..request(b"value") }];
-    drop(replicas.partition(0).post_all(message()));
+    let replicas = replicas(2).await;
+    drop(replicas.partition(0).post_all(stamped_message()));
     replicas.settle().await;
     check_same(&replicas, 2, 1).await;
+    check_emptied_follower_knows_the_stamp(replicas).await;
+}
 
+#[tokio::test]
+async fn a_replica_that_is_emptied_before_it_hears_of_a_commit_knows_its_producers() {
+    let replicas = replicas(2).await;
+    drop(replicas.partition(0).post_all(stamped_message()));
+    replicas.settle().await;
+    assert_eq!(replicas.ends(0), (1, 1));
+    assert_eq!(replicas.ends(1), (0, 1));
+    check_emptied_follower_knows_the_stamp(replicas).await;
+}
+
+fn stamped_message() -> Vec<Publish> {
+    let stamp = Stamp::from_wire((7, 0, 0), None, false).ok();
+    vec![Publish { stamp, ack_policy: AckPolicy::All, ..request(b"value") }]
+}
+
+/// Empties, kills and elects replica 1, whose only record is the stamped message. Then repeats that message.
+async fn check_emptied_follower_knows_the_stamp(mut replicas: Replicas) {
     replicas.cut_off(1, true).await;
-    let (epoch, start) = (replicas.agreed().leader_epoch, Offset::new(1));
+    let epoch = replicas.agreed().leader_epoch;
+    let start = Offset::new(1);
     let reset = Body::Reset { asked: LogTail { epoch: Some(epoch), end: start }, start, archived_end: Offset::ZERO };
     replicas.partition(1).hear(PeerEvent::Message { from: broker(0), message: Message::new(epoch, reset) });
     replicas.settle().await;
@@ -162,6 +180,6 @@ async fn a_replica_that_is_emptied_and_then_killed_and_elected_knows_its_produce
     replicas.elect(1, &[1], &[1]).await;
     replicas.advance(LONG).await;
 
-    let repeated = replicas.partition(1).post_all(message()).remove(0).await.unwrap().unwrap();
+    let repeated = replicas.partition(1).post_all(stamped_message()).remove(0).await.unwrap().unwrap();
     assert_eq!((repeated.offset, repeated.duplicate.is_some()), (Offset::ZERO, true));
 }

@@ -31,6 +31,8 @@ pub const MEMORY: SharedTable = SharedTable {
 /// The memory of a state without pages, and that of a page besides its bytes.
 const STATE_BYTES: u64 = 512;
 const PAGE_BYTES: u64 = 96;
+/// A replay whose server has crashed holds up the next one for this long.
+const LEASE_MILLIS: Millis = 60_000;
 
 /// The partition of `__queues` that has all states of a queue. So its partitions share their writes.
 pub fn store_partition_of(queue: u64) -> PartitionId {
@@ -78,6 +80,8 @@ struct StoredState {
     pages: BTreeMap<u64, StoredPage>,
     /// See [`StoredHead::digest`].
     digest: u32,
+    /// See [`Store::begin_lease`]. It is not stored.
+    leased_at: Option<Millis>,
 }
 
 #[derive(Debug)]
@@ -133,7 +137,7 @@ impl Machine for Store {
         self.has_damage = true;
     }
 
-    fn begin(&mut self, _now: Millis) {
+    fn begin(&mut self, now: Millis) {
         let mut entries = Vec::from_iter(std::mem::take(&mut self.replayed));
         // Heads first. Of two entries for the same thing, which only damage leaves, the newer one counts.
         entries.sort_by_key(|(_, (offset, entry))| (matches!(entry, Entry::Page(..)), std::cmp::Reverse(*offset)));
@@ -163,6 +167,10 @@ impl Machine for Store {
         // A lost page would make its pending messages look done. So the state goes back to its first page, and the
         // queue redelivers from there. The new term makes the leader load it again.
         for StoredHead { head, floor, digest, .. } in stored_heads {
+            // The replay that has loaded this state from the former leader may still be running.
+            if head.write == 0 {
+                self.begin_lease(head.id, now);
+            }
             if self.has_damage
                 && let Some(state) = self.states.get_mut(&head.id)
                 && state.digest != digest
@@ -207,6 +215,21 @@ impl Store {
         self.read(claim.id)
     }
 
+    /// Reserves a state of replays for the call that has just loaded it, until that call saves it. Any server can
+    /// replay, and fencing would stop the first of two only after both have run the same jobs. Other states need no
+    /// lease, because only the leader of their partition loads them.
+    pub fn begin_lease(&mut self, id: StateId, now: Millis) {
+        if id.generation == StateId::REPLAYS {
+            self.states.entry(id).and_modify(|state| state.leased_at = Some(now));
+        }
+    }
+
+    /// Whether a load of this state has to wait. A clock that is set back does not prolong the lease.
+    pub fn is_leased(&self, id: StateId, now: Millis) -> bool {
+        let leased_at = self.states.get(&id).and_then(|state| state.leased_at);
+        leased_at.is_some_and(|start| (start..start.saturating_add(LEASE_MILLIS)).contains(&now))
+    }
+
     /// Stores the changed pages and the head of a state. Returns `false` if it refuses them.
     pub fn save(&mut self, State { head, pages }: &State) -> bool {
         let Some(state) = self.states.get_mut(&head.id) else { return false };
@@ -229,6 +252,7 @@ impl Store {
         // because after a crash in between, those messages would count as done under the old head.
         let goes_back = head.next_offset < state.head.next_offset;
         state.head = *head;
+        state.leased_at = None;
         if goes_back {
             self.write_head(head.id);
         }
@@ -302,7 +326,8 @@ impl Store {
 
     fn add(&mut self, slot: Slot, head: Head, owner: Option<Owner>) {
         self.holdings.add(owner.as_ref(), STATE_BYTES);
-        self.states.insert(head.id, StoredState { slot, head, owner, pages: BTreeMap::new(), digest: 0 });
+        self.states
+            .insert(head.id, StoredState { slot, head, owner, pages: BTreeMap::new(), digest: 0, leased_at: None });
     }
 
     /// Replaces a page. An empty one is deleted.
@@ -344,7 +369,7 @@ impl Store {
     }
 
     fn write_head(&mut self, id: StateId) {
-        let Some(StoredState { slot, head, owner, pages, digest }) = self.states.get(&id) else { return };
+        let Some(StoredState { slot, head, owner, pages, digest, .. }) = self.states.get(&id) else { return };
         let floor = pages.keys().next().map_or(head.next_offset, |number| Page::span(*number).start);
         let stored = StoredHead { head: *head, floor, digest: *digest, owner: owner.clone() };
         self.effects.records.push(record::of_head(*slot, &stored));

@@ -13,6 +13,7 @@ use liftbridge_queues::{
 };
 use liftbridge_types::PartitionId;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 use super::definitions::QUEUE_NAMES;
 use crate::broker::{Broker, QueueCalls};
@@ -25,6 +26,9 @@ const TICK: Duration = Duration::from_millis(500);
 const SWEEP_TICKS: u64 = 4;
 /// With less room than this, a queue delivers no new messages.
 const FREE_BYTES_MIN: u64 = 1024;
+/// How long a replay waits for the lease that another one has, and how often it looks.
+const LEASE_WAIT_MAX: Duration = Duration::from_secs(2);
+const LEASE_PAUSE: Duration = Duration::from_millis(10);
 
 /// What a sweep of a store looks for.
 #[derive(Clone, Copy)]
@@ -76,15 +80,21 @@ impl QueueCalls<'_> {
         StoreCall { queue, action, states }: StoreCall,
     ) -> Result<StoreAnswer, QueueError> {
         let owner = self.wait_for_version(queue, queue).await?.creator.clone();
-        let now = kafka_time(self.node.replicas.clock.now());
         let answer = |store: &mut Store| {
+            let now = kafka_time(self.node.replicas.clock.now());
+            if action == StoreAction::Load && states.iter().any(|state| store.is_leased(state.head.id, now)) {
+                return None;
+            }
             let is_full = self.node.queues.memory.room(owner.as_ref(), 0, store.page_bytes_of(queue)) < FREE_BYTES_MIN;
             // A full store creates no state. It still takes all writes, because acks are what frees its memory.
             let if_missing = if is_full { IfMissing::Skip } else { IfMissing::Create };
             let mut answer = StoreAnswer { is_full, ..StoreAnswer::default() };
             for state in states.iter().filter(|state| state.head.id.queue == queue) {
                 match action {
-                    StoreAction::Load => answer.states.extend(store.load(state.head, owner.as_ref(), if_missing)),
+                    StoreAction::Load => {
+                        answer.states.extend(store.load(state.head, owner.as_ref(), if_missing));
+                        store.begin_lease(state.head.id, now);
+                    }
                     StoreAction::Save => {
                         let is_saved = store.save(state);
                         if is_saved {
@@ -97,9 +107,17 @@ impl QueueCalls<'_> {
             if action == StoreAction::Describe {
                 answer.progress = store.progress(queue, now);
             }
-            answer
+            Some(answer)
         };
-        self.store(store_partition_of(queue)).await?.with(answer).await.map_err(unavailable)
+        let store = self.store(store_partition_of(queue)).await?;
+        let deadline = Instant::now() + LEASE_WAIT_MAX;
+        loop {
+            match store.with(answer).await.map_err(unavailable)? {
+                Some(answer) => return Ok(answer),
+                None if Instant::now() < deadline => sleep(LEASE_PAUSE).await,
+                None => return Err(QueueError::unavailable("another replay of the queue is running: try again")),
+            }
+        }
     }
 
     pub(super) async fn store(self, partition: PartitionId) -> Result<Arc<Shard<Store>>, QueueError> {

@@ -7,11 +7,12 @@ use liftbridge_proto::v1::{self, seek_queue_request::To};
 use liftbridge_types::{
     LogPosition, Offset, PartitionId, QueueOrder, QueueSettings, QueueStart, Timestamp, duration_text,
 };
+use tonic::Code;
 
 use crate::client::Client;
 use crate::cluster::QueuesClient;
 use crate::convert::received_message;
-use crate::error::QueueError;
+use crate::error::{CallError, QueueError};
 use crate::subscribe::ReceivedMessage;
 
 /// The streams and settings of a new queue, or those that change.
@@ -253,8 +254,11 @@ impl DeadLetters {
     pub async fn replay_next(&mut self, publishes: bool) -> Result<Option<Replayed>, QueueError> {
         let Some(request) = self.request.clone() else { return Ok(None) };
         let call = |mut it: QueuesClient, request| async move { it.replay_dead_letters(request).await };
-        let (response, _) =
-            self.client.router().call_any(v1::DeadLettersRequest { publishes, ..request }, call).await?;
+        // Such a replay ignores which letters are handled, so another broker would run the same jobs again.
+        let ignores_marks = request.with_replayed;
+        let silent = |error| if ignores_marks { CallError { code: Code::Unknown, ..error } } else { error };
+        let request = v1::DeadLettersRequest { publishes, ..request };
+        let (response, _) = self.client.router().call_any_unless_silent(request, call, silent).await?;
         self.go_on(response).map(Some)
     }
 

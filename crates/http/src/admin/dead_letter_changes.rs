@@ -153,6 +153,10 @@ async fn treat(
             Treatment::Replay(if_gone) => gate.replay(broker, Replay { letters, if_gone }).await,
             Treatment::Discard => gate.discard(broker, letters).await,
         };
+        // The client has to learn what is done. Its request with `next` gets the error.
+        if part.is_err() && treated.replayed + treated.published + treated.discarded > 0 {
+            break;
+        }
         let part = part.map_err(refused)?;
         treated.add(&part);
         match part.next {

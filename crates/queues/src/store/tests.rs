@@ -139,3 +139,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_lease_of_a_replay_ends_with_its_write_or_its_time() {
+    let mut store = Store::new(u64::MAX);
+    let ordinary = store.load(claim(1, 5), None, IfMissing::Create).unwrap().head;
+    store.begin_lease(ordinary.id, 100);
+    assert!(!store.is_leased(ordinary.id, 100));
+
+    let id = StateId { generation: StateId::REPLAYS, ..ordinary.id };
+    let head = store.load(Head { id, ..claim(1, 0) }, None, IfMissing::Create).unwrap().head;
+    store.begin_lease(id, 100);
+    assert!(store.is_leased(id, 101));
+    assert!(reloaded(&store.effects.records, false).is_leased(id, 101));
+    assert!(!store.is_leased(id, 100 + LEASE_MILLIS));
+    assert!(store.save(&change(head, 10, &[])));
+    assert!(!store.is_leased(id, 101));
+    assert!(!reloaded(&store.effects.records, false).is_leased(id, 101));
+}

@@ -364,3 +364,45 @@ async fn an_unfinished_upgrade_keeps_the_old_letters_and_refuses_order_and_pause
     shop.run("queues alter billing --order none --tries 9").await;
     assert_eq!(shop.waiting_letters().await, [1]);
 }
+
+#[tokio::test]
+async fn replays_at_the_same_time_take_turns() {
+    let shop = Shop::start("").await;
+    shop.publish(["first", "second"]).await;
+    shop.reject_all(2, "wrong").await;
+    let replay = async || {
+        let mut parts = shop.client.dead_letters("billing", DeadLetterFilter::default());
+        parts.replay_next(false).await.unwrap().unwrap().replayed_count
+    };
+    let counts = <[u64; 4]>::from(tokio::join!(replay(), replay(), replay(), replay()));
+    assert_eq!(counts.iter().sum::<u64>(), 2, "{counts:?}");
+    assert!(shop.waiting_letters().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_replay_that_waits_for_one_partition_does_not_repeat_the_jobs_of_another() {
+    for with_replayed in [false, true] {
+        let shop = Shop::start("--open-max 1").await;
+        shop.run("streams create refunds").await;
+        shop.run("queues alter billing --streams orders,refunds --yes").await;
+        for line in ["publish orders order", "publish refunds refund"] {
+            shop.run(line).await;
+            shop.reject_all(1, "wrong").await;
+        }
+        shop.run("publish refunds slow").await;
+        let mut member = shop.member(2).await;
+        let slow = next(&mut member).await;
+
+        let mut filter = DeadLetterFilter::default();
+        filter.with_replayed = with_replayed;
+        let mut parts = shop.client.dead_letters("billing", filter);
+        assert_eq!(parts.replay_next(false).await.unwrap().unwrap().replayed_count, 1);
+        next(&mut member).await.ack().await.unwrap();
+        assert!(parts.replay_next(false).await.unwrap_err().to_string().contains("open-max"));
+        slow.ack().await.unwrap();
+        assert_eq!(parts.replay_next(false).await.unwrap().unwrap().replayed_count, 1);
+        next(&mut member).await.ack().await.unwrap();
+        let partitions = until(&shop.client, "billing", is_done).await;
+        assert_eq!(partitions.iter().map(|partition| partition.acked).sum::<u64>(), 3);
+    }
+}

@@ -291,7 +291,11 @@ pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: 
     };
     output.result(&view, || view.text(publish))?;
     if let Err(error) = ended {
-        note!("the replay has stopped: repeat the command to go on");
+        if all {
+            note!("the replay has stopped: with --all, repeating the command also repeats the messages counted here");
+        } else {
+            note!("the replay has stopped: repeat the command to go on");
+        }
         return Err(error.into());
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{Record, kafka_offset};
@@ -9,30 +10,55 @@ use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Isolation, StartPosition};
 use liftbridge_queues::{DeadLetter, Head, QueueError, ReplayState, State, StateId, StoreAction, StreamPartition};
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId};
+use tokio::time::{Instant, sleep};
 
 use super::{DeadLetterCursor, DeadLetterFilter, DeadLetters, ReadDeadLetters, StoredDeadLetter};
-use crate::broker::QueueCalls;
+use crate::broker::{Broker, QueueCalls};
 use crate::requests::{Fetch, FetchGoal, Fetched};
 use crate::streams::LocalStream;
 
 /// How long a call waits for letters that are on their way from the archive.
-const ARCHIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long marks wait for a new leader of `__queues`. Without them, the next replay would run the same jobs again.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(20);
+const SAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why dead letters are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ScanPurpose {
     List,
-    /// It claims the state of replays, so that an earlier replay that still runs cannot overwrite it.
+    /// It takes the lease of the state of replays, so that no other call replays the same letters.
     Mark,
 }
 
 /// One read of the dead letter stream.
 pub(super) struct Scan {
-    pub(super) replays: ReplayState,
-    pub(super) span: std::ops::Range<Offset>,
+    replays: ReplayState,
+    lease: Option<Lease>,
+    span: std::ops::Range<Offset>,
+    /// See [`DeadLetterCursor::end`].
+    pub(super) end: Offset,
     /// The letters of the queue in `span` that wait for a replay, whether they count or not.
     pub(super) waiting: BTreeSet<Offset>,
     pub(super) found: DeadLetters,
+}
+
+/// Gives the lease of a state back if its call fails or is cancelled. Otherwise the next call would have to wait until
+/// the lease has expired.
+struct Lease {
+    broker: Broker,
+    /// As it was loaded. `None` once a write has ended the lease.
+    head: Option<Head>,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Some(head) = self.head else { return };
+        let broker = self.broker.clone();
+        let unchanged = vec![State { head: Head { write: 1, ..head }, pages: Vec::new() }];
+        let release = async move { broker.queues().ask_store(head.id.queue, StoreAction::Save, unchanged).await };
+        self.broker.node.runtime.spawn(release);
+    }
 }
 
 impl QueueCalls<'_> {
@@ -44,10 +70,23 @@ impl QueueCalls<'_> {
     }
 
     /// Stores which letters of a scan still wait.
-    pub(super) async fn save_marks(self, queue: &Queue, scan: Scan) -> Result<DeadLetters, QueueError> {
-        let Scan { mut replays, span, waiting, found } = scan;
+    pub(super) async fn save_marks(self, scan: Scan) -> Result<DeadLetters, QueueError> {
+        let Scan { mut replays, mut lease, span, waiting, found, .. } = scan;
         replays.set_waiting(&span, &waiting);
-        let saved = self.ask_store(queue.id, StoreAction::Save, vec![replays.into_change()]).await?;
+        let mut change = replays.into_change();
+        let deadline = Instant::now() + SAVE_TIMEOUT;
+        let saved = loop {
+            match self.ask_store(change.head.id.queue, StoreAction::Save, vec![change.clone()]).await {
+                Err(QueueError::Unavailable(_)) if Instant::now() < deadline => self.check_running()?,
+                answer => break answer?,
+            }
+            // The failed write may have been stored, and the store refuses a number that it has seen.
+            change.head.write += 1;
+            sleep(SAVE_PAUSE).await;
+        };
+        if let Some(lease) = &mut lease {
+            lease.head = None;
+        }
         if saved.states.is_empty() {
             return Err(QueueError::unavailable("another replay of the queue is running"));
         }
@@ -62,8 +101,11 @@ impl QueueCalls<'_> {
         let stream = self.dead_letter_stream(queue)?;
         let partition =
             stream.partition(from.partition).ok_or_else(|| QueueError::Invalid("`from` is no partition".to_owned()))?;
-        let replays =
-            self.replays(queue, StreamPartition { stream: stream.id, partition: from.partition }, purpose).await?;
+        let stream_partition = StreamPartition { stream: stream.id, partition: from.partition };
+        let state = self.replays(queue, stream_partition, purpose).await?;
+        let lease =
+            (purpose == ScanPurpose::Mark).then(|| Lease { broker: self.broker.clone(), head: Some(state.head) });
+        let replays = ReplayState::new(state);
         let mut start = from.offset.max(filter.offset.unwrap_or_default());
 
         // A replay must not jump ahead. The letters before `next_offset` that it has not noted as waiting would count
@@ -111,7 +153,7 @@ impl QueueCalls<'_> {
         } else {
             later.map(|partition| DeadLetterCursor { partition, ..DeadLetterCursor::default() })
         };
-        Ok(Scan { replays, span, waiting, found })
+        Ok(Scan { replays, lease, span, end, waiting, found })
     }
 
     async fn replays(
@@ -119,7 +161,7 @@ impl QueueCalls<'_> {
         queue: &Queue,
         stream_partition: StreamPartition,
         purpose: ScanPurpose,
-    ) -> Result<ReplayState, QueueError> {
+    ) -> Result<State, QueueError> {
         let id = StateId { queue: queue.id, generation: StateId::REPLAYS, stream_partition };
         let new = State { head: Head::new(id, LeaderEpoch::default(), Offset::ZERO), pages: Vec::new() };
         let action = match purpose {
@@ -128,9 +170,10 @@ impl QueueCalls<'_> {
         };
         let mut answer = self.ask_store(queue.id, action, vec![new.clone()]).await?;
         if answer.is_full && purpose == ScanPurpose::Mark {
+            drop(Lease { broker: self.broker.clone(), head: answer.states.pop().map(|state| state.head) });
             return Err(QueueError::Full("the memory for queues is full: see `limits.queues.bytes`".to_owned()));
         }
-        Ok(ReplayState::new(answer.states.pop().unwrap_or(new)))
+        Ok(answer.states.pop().unwrap_or(new))
     }
 
     /// The result has no records while they are on their way from the archive.

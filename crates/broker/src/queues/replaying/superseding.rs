@@ -171,7 +171,7 @@ impl QueueCalls<'_> {
                 has_found = true;
             }
             if purpose == ScanPurpose::Mark {
-                self.save_marks(&search.queue, scan).await?;
+                self.save_marks(scan).await?;
             } else if has_found {
                 break;
             }

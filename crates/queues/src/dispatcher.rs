@@ -84,7 +84,7 @@ pub struct Dispatcher {
     is_turn_of_new: bool,
     /// Whether this server stops. Then a delivery does not end a handover.
     is_stopping: bool,
-    /// Partitions whose new messages cannot be read, with the time of the next attempt.
+    /// Partitions whose new messages cannot be read or are not to be read yet, with the time of the next attempt.
     postponed: BTreeMap<StreamPartition, Millis>,
     workers: Workers,
     suspects: SuspectPacing,

@@ -6,6 +6,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
+use foldhash::fast::RandomState;
 use liftbridge_types::Offset;
 
 use crate::log_slice::KeyHash;
@@ -13,8 +14,10 @@ use crate::log_slice::KeyHash;
 /// No result depends on the order of its hash tables.
 #[derive(Debug, Default)]
 pub(crate) struct KeyLocks {
-    locks: HashMap<KeyHash, Lock>,
-    holders: HashMap<Offset, KeyHash>,
+    locks: HashMap<KeyHash, Lock, RandomState>,
+    holders: HashMap<Offset, KeyHash, RandomState>,
+    /// Each is ascending, and none is empty. Most locks have none, and their table is faster without them.
+    waiting: HashMap<KeyHash, VecDeque<Offset>, RandomState>,
 }
 
 #[derive(Debug, Default)]
@@ -23,11 +26,14 @@ struct Lock {
     holder_count: u32,
     /// The message that has got it last.
     holder: Offset,
-    /// Ascending.
-    waiting: VecDeque<Offset>,
 }
 
 impl KeyLocks {
+    /// The number of keys for which a message waits.
+    pub(crate) fn contended_count(&self) -> usize {
+        self.waiting.len()
+    }
+
     pub(crate) fn is_locked(&self, key: KeyHash) -> bool {
         self.locks.contains_key(&key)
     }
@@ -55,11 +61,12 @@ impl KeyLocks {
     }
 
     pub(crate) fn first_waiting(&self, key: KeyHash) -> Option<Offset> {
-        self.locks.get(&key)?.waiting.front().copied()
+        self.waiting.get(&key)?.front().copied()
     }
 
     pub(crate) fn wait(&mut self, key: KeyHash, offset: Offset) {
-        let waiting = &mut self.locks.entry(key).or_default().waiting;
+        self.locks.entry(key).or_default();
+        let waiting = self.waiting.entry(key).or_default();
         // Only a delayed or replayed message comes out of turn.
         if waiting.back().is_some_and(|last| *last > offset) {
             waiting.insert(waiting.partition_point(|earlier| *earlier < offset), offset);
@@ -80,38 +87,28 @@ impl KeyLocks {
         keys.into_iter().filter_map(|key| self.pass_on(key, 0, &mut unblock)).collect()
     }
 
-    fn pass_on(
-        &mut self,
-        key: KeyHash,
-        released_count: u32,
-        mut unblock: impl FnMut(Offset) -> bool,
-    ) -> Option<Offset> {
+    fn pass_on(&mut self, key: KeyHash, released_count: u32, unblock: impl FnMut(Offset) -> bool) -> Option<Offset> {
         let Entry::Occupied(mut entry) = self.locks.entry(key) else { return None };
         let lock = entry.get_mut();
         lock.holder_count -= released_count;
         if lock.holder_count > 0 {
             return None;
         }
-        while let Some(next) = lock.waiting.pop_front() {
-            if unblock(next) {
-                if lock.waiting.len() < lock.waiting.capacity() / 4 {
-                    lock.waiting.shrink_to(lock.waiting.len() * 2);
-                }
-                lock.holder_count = 1;
-                lock.holder = next;
-                self.holders.insert(next, key);
-                return Some(next);
-            }
-        }
-        entry.remove();
-        None
+        let Some(next) = take_first(self.waiting.entry(key), unblock) else {
+            entry.remove();
+            return None;
+        };
+        *lock = Lock { holder_count: 1, holder: next };
+        self.holders.insert(next, key);
+        Some(next)
     }
 
     /// Forgets the waiting messages that the log no longer has.
     pub(crate) fn forget_before(&mut self, log_start: Offset) {
-        for Lock { waiting, .. } in self.locks.values_mut() {
+        self.waiting.retain(|_, waiting| {
             waiting.drain(..waiting.partition_point(|offset| *offset < log_start));
-        }
+            !waiting.is_empty()
+        });
     }
 
     /// Gives back the memory of a peak, which is no longer counted.
@@ -119,6 +116,20 @@ impl KeyLocks {
         if self.locks.len() < self.locks.capacity() / 8 {
             self.locks.shrink_to_fit();
             self.holders.shrink_to_fit();
+            self.waiting.shrink_to_fit();
         }
     }
+}
+
+/// Takes out the waiting messages of a key, up to the first that `unblock` accepts.
+fn take_first(entry: Entry<'_, KeyHash, VecDeque<Offset>>, mut unblock: impl FnMut(Offset) -> bool) -> Option<Offset> {
+    let Entry::Occupied(mut entry) = entry else { return None };
+    let waiting = entry.get_mut();
+    let first = std::iter::from_fn(|| waiting.pop_front()).find(|offset| unblock(*offset));
+    if waiting.is_empty() {
+        entry.remove();
+    } else if waiting.len() < waiting.capacity() / 4 {
+        waiting.shrink_to(waiting.len() * 2);
+    }
+    first
 }

@@ -96,6 +96,7 @@ mod log_slice;
 mod offset_set;
 mod pending_ranges;
 mod progress;
+mod read_ahead;
 mod read_buffer;
 mod replays;
 mod report;

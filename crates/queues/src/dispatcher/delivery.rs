@@ -123,6 +123,9 @@ impl Dispatcher {
             } else if self.lock_key_or_block(stream_partition, message.offset, message.key) {
                 push_offset(&mut choice.offsets, message.offset);
                 left -= 1;
+            } else if self.pause_read_ahead(stream_partition) {
+                choice.passed.end = message.offset.next();
+                break;
             }
         }
         choice

@@ -13,6 +13,7 @@ use super::{Dispatcher, Offer, OfferKind};
 use crate::deferred::DelayedMessage;
 use crate::key_locks::KeyLocks;
 use crate::log_slice::{KeyHash, LogSlice};
+use crate::read_ahead::ReadAhead;
 use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
 
 pub(super) const UNKNOWN_KEY: &str = "a running job's message has left the stream, so all keys wait for that job";
@@ -24,6 +25,7 @@ const UNKNOWN_KEY_PAUSE: Duration = Duration::from_millis(250);
 pub(super) struct KeyOrder {
     pub(super) locks: KeyLocks,
     stage: Stage,
+    read_ahead: ReadAhead,
     /// The messages that are done and still hold their keys, in the order of their writes.
     done: Vec<DoneRange>,
 }
@@ -71,8 +73,12 @@ impl Dispatcher {
 
     /// Forgets the keys of a partition. An ordered queue reads them again, and any other frees its blocked messages.
     pub(super) fn reset_order(&mut self, stream_partition: StreamPartition) {
-        let order =
-            self.is_ordered().then(|| KeyOrder { locks: KeyLocks::default(), stage: Stage::Ready, done: Vec::new() });
+        let order = self.is_ordered().then(|| KeyOrder {
+            locks: KeyLocks::default(),
+            stage: Stage::Ready,
+            read_ahead: ReadAhead::default(),
+            done: Vec::new(),
+        });
         self.partitions.entry(stream_partition).and_modify(|partition| partition.order = order);
         self.reading_keys.remove(&stream_partition);
         if self.is_ordered() {
@@ -200,11 +206,20 @@ impl Dispatcher {
         true
     }
 
+    /// Call it when a new message was blocked. Returns whether the partition's later messages wait for a moment.
+    pub(super) fn pause_read_ahead(&mut self, stream_partition: StreamPartition) -> bool {
+        let order = self.partitions.get_mut(&stream_partition).and_then(|partition| partition.order.as_mut());
+        let Some(KeyOrder { locks, read_ahead, .. }) = order else { return false };
+        let Some(until) = read_ahead.on_blocked(locks.contended_count(), self.now) else { return false };
+        self.postponed.insert(stream_partition, until);
+        true
+    }
+
     /// Passes the keys of the messages that are saved as done to the next messages. Each of those takes the place of
     /// the one before it, so it needs no room.
     pub(super) fn free_saved_keys(&mut self, stream_partition: StreamPartition) {
         let Some(partition) = self.partitions.get_mut(&stream_partition) else { return };
-        let Some(KeyOrder { locks, stage, done }) = &mut partition.order else { return };
+        let Some(KeyOrder { locks, stage, read_ahead, done }) = &mut partition.order else { return };
         let mut unblock = |offset| self.deferred.unblock(stream_partition, offset);
         let mut next = Vec::new();
         let saved_count = done.partition_point(|range| range.write <= partition.saved_write);
@@ -217,6 +232,11 @@ impl Dispatcher {
             next.extend(locks.grant_free_locks(unblock));
         }
         locks.shrink();
+        if let Some(until) = read_ahead.on_passed_on(next.len(), locks.contended_count(), self.now)
+            && self.postponed.get(&stream_partition) == Some(&until)
+        {
+            self.postponed.remove(&stream_partition);
+        }
         next.sort_unstable();
         self.make_available(stream_partition, next);
     }

@@ -271,3 +271,22 @@ proptest! {
         prop_assert_eq!(history.leader.store.read(head(0, 1).id).unwrap().pages, []);
     }
 }
+
+#[test]
+fn reading_ahead_slows_down_while_many_keys_move_and_passes_them_when_they_are_stuck() {
+    let key = |offset| if offset < 50_000 { offset % 2000 } else { offset };
+    let mut leader = Leader::new(&[("order", "key")], 4000, move |offset| message(offset, None, Some(key(offset))));
+    assert_eq!(leader.take_all().len(), 2000);
+    (0..100).for_each(|offset| leader.settle(offset, Verdict::Ack));
+    leader.save();
+    leader.end = 50_001;
+    leader.queue.set_readable_end(stream_partition(0), Offset::new(leader.end));
+    assert_eq!(leader.take_all(), Vec::from_iter(2000..2100));
+    assert!(leader.queue.progress()[0].blocked < 3000);
+    assert_eq!(leader.queue.deadline(), Some(5));
+
+    leader.queue.advance_time(50);
+    leader.settle(2000, Verdict::Ack);
+    leader.save();
+    assert_eq!(leader.take_all(), [4000, 50_000]);
+}

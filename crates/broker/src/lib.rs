@@ -137,7 +137,10 @@ pub use liftbridge_partition::{
     record_copy, record_memory_bytes, topic_config,
 };
 pub use link_service::{DegradedLink, LinkService};
-pub use links::{PositionCopy, PositionKind, Positions, QueueDefinition};
+pub use links::{
+    CopiedState, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays, ReplaysCopy, ReplaysOutcome,
+    SharedLetters,
+};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

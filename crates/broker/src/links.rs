@@ -2,6 +2,7 @@
 
 mod positions;
 mod queue_states;
+mod replays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,6 +24,8 @@ use liftbridge_types::{
 pub use liftbridge_groups::PositionCopy;
 
 pub use self::positions::{PositionKind, Positions, QueueDefinition};
+pub use self::queue_states::CopiedState;
+pub use self::replays::{QueueReplays, ReplaysCopy, ReplaysOutcome, SharedLetters};
 use crate::broker::LinkCalls;
 use crate::errors::{LinkError, LinkRefusal};
 use crate::inflows::{Copier, set_inflow_text};

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 pub(crate) use self::adopting::MatchedStream;
 pub(crate) use self::following::matching_pattern;
 pub(crate) use self::handovers::TakeoverWork;
-use self::positions::SyncMode;
+pub(crate) use self::positions::SyncMode;
 use crate::Links;
 use crate::local_status::StatusEntry;
 use crate::remote::RemoteCluster;

@@ -77,6 +77,12 @@ pub(crate) enum Note<'a> {
     QueueMemoryFull {
         group: &'a str,
     },
+    QueueNameTaken {
+        group: &'a str,
+    },
+    QueueReplaysBehind {
+        group: &'a str,
+    },
 }
 
 /// Why the copy of a partition needs an operator. Partitions and offsets are those of the source.
@@ -253,6 +259,14 @@ impl Note<'_> {
             Self::QueueMemoryFull { group } => {
                 let text = format!("`{group}` is copied without its state: raise `limits.queues.bytes`");
                 LinkFact { group: group.to_owned(), ..fact("queue-memory-full", text) }
+            }
+            Self::QueueNameTaken { group } => {
+                let text = format!("`{group}` is another queue here, so it is left alone: delete it to get the copy");
+                LinkFact { group: group.to_owned(), ..fact("queue-name-taken", text) }
+            }
+            Self::QueueReplaysBehind { group } => {
+                let text = format!("`{group}` may still list dead letters that the source has replayed or discarded");
+                LinkFact { group: group.to_owned(), ..fact("queue-replays-behind", text) }
             }
         };
         row.notes.push(fact.text.clone());

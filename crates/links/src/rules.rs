@@ -6,5 +6,6 @@ pub(crate) mod gaps;
 pub(crate) mod marks;
 pub(crate) mod objections;
 pub(crate) mod positions;
+pub(crate) mod queues;
 pub(crate) mod roles;
 pub(crate) mod settings;

@@ -1,11 +1,12 @@
 //! What a server answers to the links of other clusters. They are clients of the gate like any other.
 
 mod copying;
+mod replays;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use liftbridge_auth::Action;
-use liftbridge_broker::{LinkError, LinkRefusal, PositionKind, Positions, QueueDefinition};
+use liftbridge_broker::{CopiedState, LinkError, LinkRefusal, PositionKind, Positions, QueueDefinition};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
 use liftbridge_proto::v1::{
@@ -122,15 +123,23 @@ impl Links {
             }
             _ => caller.may(Need::on(Action::DescribeConsumerGroups, group_name(group))),
         };
+        // A replay gives the queue its message before it marks the letter, so the two are read in the other order.
+        let mut replays = Vec::new();
+        if request.knows_order_and_pause {
+            replays = self.visible_replays(caller, &streams).await?;
+        }
         let mut all = self.all_positions(&streams).await?;
         all.retain(may_see);
         // An earlier release would fail at such a queue in each round, and never reach the positions behind it.
         all.retain(|group| request.knows_order_and_pause || !group.queue.needs_delays_level());
 
-        let mut digest = crc32fast::hash(format!("{all:?}").as_bytes());
+        let replayed = Vec::from_iter(replays.iter().map(|it| (it.letters.id, &it.states)));
+        let mut digest = crc32fast::hash(format!("{all:?}{replayed:?}").as_bytes());
+        let mut copied_replays = Vec::new();
         if request.known_digest == Some(digest) {
             all.clear();
         } else if request.with_states {
+            copied_replays = self.replays_to_wire(replays, &streams).await;
             let count = all.len();
             all = self.local().with_queue_states(all).await;
             // With the digest of the whole, the mirror would not ask again for the queues that are left out.
@@ -138,7 +147,8 @@ impl Links {
                 digest = !digest;
             }
         }
-        Ok(PositionsResponse { digest, groups: all.into_iter().map(positions_to_wire).collect() })
+        let groups = all.into_iter().map(positions_to_wire).collect();
+        Ok(PositionsResponse { digest, groups, replays: copied_replays })
     }
 
     /// The positions of this cluster, one entry for each group and stream.
@@ -214,10 +224,7 @@ pub(crate) fn kind_name(kind: PositionKind) -> &'static str {
 pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
     let Positions { kind, name, stream, offsets, texts, is_own, has_members, queue } = positions;
     let QueueDefinition { settings, is_share_group, has_kafka_defaults, .. } = queue;
-    let mut states = HashMap::new();
-    for (partition, state) in queue.states {
-        states.insert(partition, CopiedQueueState { next_offset: state.next_offset.get(), pages: state.pages });
-    }
+    let states = states_to_wire(queue.states);
     let kind = kind_name(kind).to_owned();
     let (partitions, offsets) = offsets.into_iter().unzip();
     let texts = texts.into_iter().collect();
@@ -242,12 +249,23 @@ pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {
 pub(crate) fn positions_from_wire(wire: GroupPositions) -> Option<Positions> {
     let GroupPositions { name, stream, is_own, has_members, is_share_group, has_kafka_defaults, .. } = wire;
     let settings = wire.settings.into_iter().collect();
-    let mut queue = QueueDefinition { settings, is_share_group, has_kafka_defaults, ..QueueDefinition::default() };
-    for (partition, state) in wire.states {
-        queue.add_state(partition, Offset::new(state.next_offset), state.pages);
-    }
+    let states = states_from_wire(wire.states);
+    let queue = QueueDefinition { settings, is_share_group, has_kafka_defaults, states, summaries: Vec::new() };
     let (kind, _) = *KINDS.iter().find(|(_, known)| *known == wire.kind)?;
     let offsets = wire.partitions.into_iter().zip(wire.offsets).collect();
     let texts = wire.texts.into_iter().collect();
     Some(Positions { kind, name, stream, offsets, texts, is_own, has_members, queue })
+}
+
+fn states_to_wire(states: BTreeMap<u32, CopiedState>) -> HashMap<u32, CopiedQueueState> {
+    let mut wire = HashMap::new();
+    for (partition, state) in states {
+        wire.insert(partition, CopiedQueueState { next_offset: state.next_offset.get(), pages: state.pages });
+    }
+    wire
+}
+
+pub(crate) fn states_from_wire(wire: HashMap<u32, CopiedQueueState>) -> BTreeMap<u32, CopiedState> {
+    let state_of = |it: CopiedQueueState| CopiedState { next_offset: Offset::new(it.next_offset), pages: it.pages };
+    wire.into_iter().map(|(partition, state)| (partition, state_of(state))).collect()
 }

@@ -18450,6 +18450,43 @@ pub struct PositionsResponse {
     pub digest: u32,
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<GroupPositions>,
+    /// Only for `with_states`. They were read before `groups`, so those have each message that was replayed.
+    #[prost(message, repeated, tag = "3")]
+    pub replays: ::prost::alloc::vec::Vec<CopiedReplays>,
+}
+/// Which dead letters of one queue no longer wait.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopiedReplays {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The dead letter stream.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub identity: i64,
+    /// By partition of that stream. In a partition without one, all letters wait.
+    #[prost(map = "uint32, message", tag = "4")]
+    pub states: ::std::collections::HashMap<u32, CopiedQueueState>,
+    /// If that stream is a mirror: its source, and the partitions that are known to be the same as there.
+    #[prost(string, tag = "5")]
+    pub source_cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub source_stream: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "7")]
+    pub in_step: ::prost::alloc::vec::Vec<u32>,
+    /// By stream of the queue. No replay in `states` has published a message beyond these.
+    #[prost(map = "string, message", tag = "8")]
+    pub ends: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        CopiedStreamEnds,
+    >,
+}
+/// Where the messages of a stream end.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopiedStreamEnds {
+    /// One for each partition, in their order.
+    #[prost(uint64, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
 }
 /// One group, cursor or queue in one stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3,6 +3,7 @@
 mod answers;
 mod clusters;
 mod competing_sources;
+mod dead_letters;
 mod failover;
 mod merges;
 mod mirrors;

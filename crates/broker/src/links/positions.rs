@@ -310,12 +310,13 @@ impl LinkCalls<'_> {
     ) -> Result<(), LinkError> {
         let queues = self.broker.queues();
         let id = GroupId::new(name).map_err(LinkError::unavailable)?;
-        queues.make_store().await.map_err(LinkError::unavailable)?;
+        // This comes before any wait, so the commit fails if a client creates a queue of this name meanwhile.
         let mut queue = queues
             .known(name)
             .as_deref()
             .cloned()
             .unwrap_or_else(|| Queue::new(id, None, definition.has_kafka_defaults));
+        queues.make_store().await.map_err(LinkError::unavailable)?;
         let rights_before = rights_for_copies(&queue);
         let had_bodies = queue.settings().dead_letter_body;
         queue.set_texts(definition.settings).map_err(LinkError::unavailable)?;

@@ -12,7 +12,7 @@ use liftbridge_queues::{AskProgress, Head, Page, Progress, QueueError, State, St
 use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Positions, QueueDefinition};
+use super::Positions;
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
 
@@ -37,7 +37,7 @@ pub struct CopiedState {
 
 impl CopiedState {
     /// The copy ends before the first page for which there is no room.
-    fn of(mut state: State, free_bytes: &mut usize) -> Self {
+    pub(super) fn of(mut state: State, free_bytes: &mut usize) -> Self {
         state.release_locks();
         // The source makes these dead letters. A mirror would make them again after each copy.
         state.cancel_dead_lettering();
@@ -55,7 +55,7 @@ impl CopiedState {
     }
 
     /// The state under a new head. `None` if it is malformed, or larger than a source makes it.
-    fn decode(&self, head: Head, free_bytes: &mut usize) -> Option<State> {
+    pub(super) fn decode(&self, head: Head, free_bytes: &mut usize) -> Option<State> {
         let mut state = State { head: Head { next_offset: self.next_offset, ..head }, pages: Vec::new() };
         for bytes in &self.pages {
             *free_bytes = free_bytes.checked_sub(bytes.len() + PAGE_OVERHEAD_BYTES)?;
@@ -79,13 +79,6 @@ impl StateSummary {
     pub(super) fn of(progress: &Progress) -> Option<Self> {
         let listed_count = progress.pending_count() + progress.delayed + progress.due + progress.blocked;
         (progress.oldest < progress.head.next_offset).then_some(Self { head: progress.head, listed_count })
-    }
-}
-
-impl QueueDefinition {
-    /// Adds a state that another cluster has sent.
-    pub fn add_state(&mut self, partition: u32, next_offset: Offset, pages: Vec<Bytes>) {
-        self.states.insert(partition, CopiedState { next_offset, pages });
     }
 }
 

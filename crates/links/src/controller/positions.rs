@@ -1,10 +1,13 @@
 //! Copies the positions of groups, cursors and queues to mirrors.
 
+mod replays;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_broker::{CommittedOffsets, PositionKind, Positions, QueueDefinition};
+use liftbridge_metadata_raft::{Queue, QueueOwner};
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, PositionsRequest};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -12,10 +15,12 @@ use liftbridge_types::{Offset, PartitionId, StreamId, matches_name};
 use prost::Message;
 use tokio::time::Instant;
 
+use self::replays::ReplaySync;
 use super::{LinkController, StatusEntries};
 use crate::Links;
 use crate::facts::Note;
 use crate::rules::positions::{OwnPositions, capped, capped_queue, changed, changed_queue, copy_mode};
+use crate::rules::queues::QueuePair;
 use crate::rules::roles::OWN_GROUPS_MAX;
 use crate::source::{group_name, kind_name, positions_from_wire, positions_request};
 use crate::state::{CopyStatus, waiting};
@@ -29,7 +34,7 @@ type Logs = BTreeMap<(StreamId, PartitionId), CommittedOffsets>;
 
 /// Why positions are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum SyncMode {
+pub(crate) enum SyncMode {
     /// They are copied if their interval has passed.
     Periodic,
     /// A switch finishes after this round, so all are copied now.
@@ -54,6 +59,7 @@ pub(super) struct PositionSync {
     /// The queues as they were last stored, so that the same states are not written again.
     stored_queues: BTreeMap<GroupInStream, QueueDefinition>,
     obstacles: BTreeMap<GroupInStream, Obstacle>,
+    replays: ReplaySync,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +78,8 @@ enum Obstacle {
     HasMembers,
     NeedsUpgrade,
     MemoryFull,
+    NameTaken,
+    ReplaysBehind,
 }
 
 /// The positions of one mirror in one round.
@@ -80,6 +88,8 @@ struct MirrorPositions<'a> {
     source: &'a str,
     own: Vec<&'a Positions>,
     logs: &'a Logs,
+    /// All mirrors of the link, with their names in the source.
+    mirrors: &'a [(&'a Stream, String)],
     queues: Queues,
 }
 
@@ -110,6 +120,8 @@ impl LinkController {
                 Obstacle::HasMembers => Note::GroupHasMembers { group },
                 Obstacle::NeedsUpgrade => Note::QueueNeedsUpgrade { group },
                 Obstacle::MemoryFull => Note::QueueMemoryFull { group },
+                Obstacle::NameTaken => Note::QueueNameTaken { group },
+                Obstacle::ReplaysBehind => Note::QueueReplaysBehind { group },
             };
             note.add_to(entries.of(stream));
         }
@@ -185,6 +197,7 @@ impl LinkController {
             let copied = &mut self.positions;
             copied.request.known_digest = Some(answer.digest);
             copied.theirs = answer.groups.into_iter().filter_map(positions_from_wire).collect();
+            copied.replays.theirs = answer.replays;
             copied.has_states = with_states;
             copied.is_synced = false;
         }
@@ -231,12 +244,18 @@ impl LinkController {
         }
 
         self.positions.is_synced = true;
-        // Only a round that stores queues finds out whether they fit.
-        self.positions.obstacles.retain(|_, it| *it == Obstacle::MemoryFull && queues == Queues::Later);
+        // Only a round that stores queues finds these obstacles.
+        self.positions
+            .obstacles
+            .retain(|_, it| matches!(it, Obstacle::MemoryFull | Obstacle::ReplaysBehind) && queues == Queues::Later);
+        self.positions.replays.followed.clear();
         for (stream, source) in mirrors {
             let own = Vec::from_iter(own.iter().filter(|it| it.stream == stream.name()));
             self.save_own_groups(stream, &own).await?;
-            self.store(MirrorPositions { stream, source, own, logs: &logs, queues }).await?;
+            self.store(MirrorPositions { stream, source, own, logs: &logs, mirrors, queues }).await?;
+        }
+        if queues == Queues::Due {
+            self.copy_replays(mirrors, &logs, mode).await?;
         }
         Ok(())
     }
@@ -244,7 +263,7 @@ impl LinkController {
     /// Stores the positions of the groups that `--groups` chooses. A group with members here is left alone.
     async fn store(
         &mut self,
-        MirrorPositions { stream, source, own, logs, queues }: MirrorPositions<'_>,
+        MirrorPositions { stream, source, own, logs, mirrors, queues }: MirrorPositions<'_>,
     ) -> Result<(), CopyStatus> {
         let links = &self.links;
         let copied = &mut self.positions;
@@ -258,6 +277,12 @@ impl LinkController {
             let own = own.get(&(theirs.kind, &theirs.name)).copied();
             let key =
                 GroupInStream { stream_id: stream.agreed.id, stream: stream.name().to_owned(), group: label(theirs) };
+            if copied.queue_pair(links, &self.link.name, theirs, mirrors).is_some_and(|pair| !pair.is_copy()) {
+                copied.obstacles.insert(key, Obstacle::NameTaken);
+                // That queue may read no mirror, and then no position shows that it was deleted.
+                copied.is_synced = false;
+                continue;
+            }
             let may_have_moved = stored.was_source && !stored.own_groups.contains(&label(theirs));
             let own_positions = if may_have_moved { OwnPositions::FollowMovedGroup } else { OwnPositions::Keep };
             let Some(terms) = copy_mode(theirs, own, own_positions) else { continue };
@@ -286,6 +311,10 @@ impl LinkController {
                 copied.is_synced = false;
                 continue;
             }
+            // A replayed message that retention has removed here would be neither in the queue nor among its letters.
+            if wanted.offsets.iter().all(|(partition, offset)| Some(offset) <= theirs.offsets.get(partition)) {
+                copied.replays.followed.entry(theirs.name.clone()).or_default().insert(stream.agreed.id);
+            }
             let Some(wanted) = changed_queue(wanted, own, copied.stored_queues.get(&key)) else { continue };
             copied.stored_queues.remove(&key);
             links.local().store_positions(&self.link.name, &stream.agreed, &wanted, terms).await?;
@@ -298,6 +327,38 @@ impl LinkController {
             }
         }
         Ok(())
+    }
+}
+
+impl PositionSync {
+    /// `None` unless these are the positions of a queue, and a queue here has its name.
+    fn queue_pair(
+        &self,
+        links: &Links,
+        link: &str,
+        theirs: &Positions,
+        mirrors: &[(&Stream, String)],
+    ) -> Option<QueuePair> {
+        if theirs.kind != PositionKind::Queue {
+            return None;
+        }
+        let own = links.local().state(|state| state.queues().get(&theirs.name).cloned())?;
+        let mut original = Queue::new(own.name.clone(), None, theirs.queue.has_kafka_defaults);
+        // Settings that are not valid here cannot be stored either.
+        original.set_texts(theirs.queue.settings.clone()).ok()?;
+
+        let is_namesake = |group: &Positions| group.kind == PositionKind::Queue && group.name == theirs.name;
+        let read = mirrors.iter().filter(|(mirror, _)| own.streams.contains_key(&mirror.agreed.name));
+        let sources = BTreeSet::from_iter(read.map(|(_, source)| source));
+        let stream_count = own.streams.keys().filter(|name| links.stream(name.as_str()).is_some()).count();
+        Some(QueuePair {
+            created_here: own.created_at(),
+            created_there: original.created_at(),
+            shares_stream: self.theirs.iter().any(|group| is_namesake(group) && sources.contains(&group.stream)),
+            belongs_to_link: own.owner() == Some(QueueOwner::of_link(link)),
+            is_unused: sources.len() == stream_count
+                && !self.own.iter().any(|group| is_namesake(group) && group.is_own),
+        })
     }
 }
 
@@ -320,7 +381,11 @@ impl Links {
 
     /// The partitions whose logs agree with the source now. In a log that has parted, the source's positions would
     /// point at other messages.
-    async fn in_sync_partitions(&self, mirrors: Vec<&Stream>, mode: SyncMode) -> BTreeSet<(StreamId, PartitionId)> {
+    pub(crate) async fn in_sync_partitions(
+        &self,
+        mirrors: Vec<&Stream>,
+        mode: SyncMode,
+    ) -> BTreeSet<(StreamId, PartitionId)> {
         let leaders = mirrors.iter().flat_map(|it| &it.agreed.partitions).filter_map(|it| it.leader.clone()).collect();
         let question =
             LinkQuestion { mirrors: mirrors.iter().map(|it| it.agreed.id.get()).collect(), ..LinkQuestion::default() };

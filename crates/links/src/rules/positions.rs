@@ -87,6 +87,8 @@ pub(crate) fn changed_queue(
 
 #[cfg(test)]
 mod tests {
+    use liftbridge_broker::CopiedState;
+
     use super::*;
 
     fn at(kind: PositionKind, name: &str, offset: i64) -> Positions {
@@ -104,7 +106,7 @@ mod tests {
     #[test]
     fn no_state_is_beyond_the_mirror() {
         let mut theirs = at(PositionKind::Queue, "a", 5);
-        theirs.queue.add_state(0, Offset::new(10), Vec::new());
+        theirs.queue.states.insert(0, CopiedState { next_offset: Offset::new(10), pages: Vec::new() });
         let cap = |end| capped_queue(&theirs, |_| Some(Offset::ZERO..Offset::new(end)));
         let next_offsets = [3, 5, 7, 12].map(|end| cap(end).states.get(&0).map(|state| state.next_offset.get()));
         assert_eq!(next_offsets, [None, None, Some(7), Some(10)]);
@@ -130,7 +132,7 @@ mod tests {
         let own = at(PositionKind::Queue, "a", 5);
         let done_until = |next_offset| {
             let mut queue = own.clone();
-            queue.queue.add_state(0, Offset::new(next_offset), Vec::new());
+            queue.queue.states.insert(0, CopiedState { next_offset: Offset::new(next_offset), pages: Vec::new() });
             queue
         };
         let last = done_until(10).queue;

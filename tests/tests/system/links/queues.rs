@@ -33,7 +33,7 @@ impl Site {
     }
 
     /// These are the next jobs, and they get their acks.
-    async fn finish(&self, values: &str) {
+    pub(super) async fn finish(&self, values: &str) {
         let mut worker = self.worker().await;
         for value in values.split_whitespace() {
             expect(&mut worker, value).await.ack().await.unwrap();
@@ -192,4 +192,48 @@ async fn a_restore_keeps_a_delayed_message_and_below_level_17_repeats_the_jobs_b
     let said = held.run(&restore).await;
     assert!(said.contains("the queue `ordered` is left out"), "{said}");
     held.finish("next-month a b c").await;
+}
+
+#[tokio::test]
+async fn another_queue_of_the_same_name_is_left_alone_until_it_is_deleted() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    us.run("streams create parcels").await;
+    us.run("queues create billing --streams parcels").await;
+    us.run("queues create mail --streams orders,parcels").await;
+    for queue in ["billing", "mail"] {
+        let describe = format!("queues describe {queue}");
+        let before = us.run(&describe).await;
+        eu.run(&format!("queues create {queue} --streams orders --tries 77")).await;
+        us.until_output("links status", &format!("`queue/{queue}` is another queue here")).await;
+        assert_eq!(us.run(&describe).await, before);
+    }
+    us.run("queues delete billing --yes").await;
+    us.run("links switch orders").await;
+    us.until_output("queues describe billing", "77").await;
+}
+
+#[tokio::test]
+async fn a_queue_that_the_source_has_created_again_replaces_its_copy() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.run("queues create billing --streams orders").await;
+    us.until_output("queues list", "billing").await;
+    eu.run("queues delete billing --yes").await;
+    eu.run("queues create billing --streams orders --tries 77").await;
+    us.run("links switch orders").await;
+    us.until_output("queues describe billing", "77").await;
+}
+
+#[tokio::test]
+async fn a_queue_that_was_created_in_both_clusters_gets_the_positions() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    us.run("queues create billing --streams orders").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.run("publish orders done").await;
+    eu.finish("done").await;
+    eu.run("publish orders open").await;
+    us.run("links switch orders").await;
+    us.finish("open").await;
 }

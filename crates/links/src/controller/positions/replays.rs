@@ -1,0 +1,184 @@
+//! Copies which dead letters were replayed or discarded, after the states of their queues.
+//!
+//! That follows the queue's streams. It does not matter which of the two clusters writes the dead letter stream.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use liftbridge_broker::{LinkError, PositionKind, ReplaysCopy, ReplaysOutcome, SharedLetters};
+use liftbridge_proto::v1::CopiedReplays;
+use liftbridge_types::{Offset, PartitionId, StreamId};
+use tokio::time::Instant;
+
+use super::{GroupInStream, Logs, Obstacle, SyncMode, local_log};
+use crate::controller::LinkController;
+use crate::source::{kind_name, states_from_wire};
+use crate::state::{CopyStatus, waiting};
+use crate::stored::Stream;
+
+/// How long one round reads letters.
+const READ_TIME_MAX: Duration = Duration::from_secs(2);
+/// A dead letter stream that cannot be copied must not keep the queue's streams from switching.
+const SWITCH_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// What a link controller remembers of replays.
+#[derive(Default)]
+pub(super) struct ReplaySync {
+    pub(super) theirs: Vec<CopiedReplays>,
+    /// By queue: the mirrors in which it has the source's state after this round.
+    pub(super) followed: BTreeMap<String, BTreeSet<StreamId>>,
+    /// By queue: an earlier answer. The mirror of a busy stream may never have all messages of the newest one.
+    held: BTreeMap<String, CopiedReplays>,
+    switch_waits_since: Option<Instant>,
+}
+
+/// One queue in one round. Each mirror comes with its name in the source.
+struct QueueRound<'a> {
+    mirrors: &'a [(&'a Stream, String)],
+    followed: Vec<&'a (&'a Stream, String)>,
+    logs: &'a Logs,
+    mode: SyncMode,
+    deadline: Instant,
+}
+
+impl QueueRound<'_> {
+    /// Whether the mirrors have each message that these replays may have redelivered or published. `None` if the
+    /// source has not said where one of the streams ends.
+    fn has_messages_of(&self, replays: &CopiedReplays) -> Option<bool> {
+        let mut has_all = true;
+        for (mirror, source) in &self.followed {
+            for (partition, end) in (0..).zip(&replays.ends.get(source)?.offsets) {
+                let log = local_log(mirror, PositionKind::Queue, self.logs, partition);
+                has_all &= log.is_some_and(|log| *end <= log.end.get());
+            }
+        }
+        Some(has_all)
+    }
+}
+
+impl LinkController {
+    /// Fails only to make a switch wait. Otherwise the status names the queue, and a later round goes on.
+    pub(super) async fn copy_replays(
+        &mut self,
+        mirrors: &[(&Stream, String)],
+        logs: &Logs,
+        mode: SyncMode,
+    ) -> Result<(), CopyStatus> {
+        let deadline = Instant::now() + READ_TIME_MAX;
+        let mut held = std::mem::take(&mut self.positions.replays.held);
+        let mut holds_up_switch = false;
+        for newest in self.positions.replays.theirs.clone() {
+            let Some(ids) = self.positions.replays.followed.get(&newest.queue) else { continue };
+            let followed = Vec::from_iter(mirrors.iter().filter(|(mirror, _)| ids.contains(&mirror.agreed.id)));
+            let round = QueueRound { mirrors, followed, logs, mode, deadline };
+            let group = format!("{}/{}", kind_name(PositionKind::Queue), newest.queue);
+            let earlier = held.remove(&newest.queue);
+            match self.copy_replays_of_queue(&round, newest, earlier).await {
+                Ok(ReplaysOutcome::Finished) => continue,
+                Ok(ReplaysOutcome::Unfinished) => {}
+                Err(error) => tracing::warn!(%group, %error, "the replays of dead letters are not copied"),
+            }
+
+            // The digest does not cover the source's ends and its partitions in step, so it is asked again.
+            self.positions.has_states = false;
+            self.positions.is_synced = false;
+            for (mirror, _) in &round.followed {
+                let stream = mirror.name().to_owned();
+                let key = GroupInStream { stream_id: mirror.agreed.id, stream, group: group.clone() };
+                self.positions.obstacles.entry(key).or_insert(Obstacle::ReplaysBehind);
+                holds_up_switch |= mode == SyncMode::EndOfSwitch && self.links.is_ready_to_switch(mirror);
+            }
+        }
+
+        let since = self.positions.replays.switch_waits_since.take().unwrap_or_else(Instant::now);
+        if holds_up_switch {
+            if since.elapsed() < SWITCH_WAIT_MAX {
+                self.positions.replays.switch_waits_since = Some(since);
+                return Err(waiting("the replays of dead letters are behind"));
+            }
+            tracing::warn!(link = %self.link.name, "after this switch, dead letters that were replayed may wait again");
+        }
+        Ok(())
+    }
+
+    async fn copy_replays_of_queue(
+        &mut self,
+        round: &QueueRound<'_>,
+        newest: CopiedReplays,
+        earlier: Option<CopiedReplays>,
+    ) -> Result<ReplaysOutcome, LinkError> {
+        if round.has_messages_of(&newest) != Some(true) {
+            let held = match earlier {
+                Some(earlier) if round.has_messages_of(&earlier) == Some(false) => earlier,
+                Some(earlier) => {
+                    self.store_replays(round, &earlier).await?;
+                    newest.clone()
+                }
+                None => newest.clone(),
+            };
+            self.positions.replays.held.insert(newest.queue.clone(), held);
+        }
+        self.store_replays(round, &newest).await
+    }
+
+    /// While the mirrors lack messages, it only finds out whether something is left to do.
+    async fn store_replays(&self, round: &QueueRound<'_>, theirs: &CopiedReplays) -> Result<ReplaysOutcome, LinkError> {
+        let Some(letters) = self.same_letters(round, theirs) else { return Ok(ReplaysOutcome::Finished) };
+        let queue = self.links.local().state(|state| state.queues().get(&theirs.queue).cloned());
+        let queue = queue.ok_or(LinkError::Stale)?;
+        let mut shared = BTreeMap::new();
+        if round.has_messages_of(theirs) == Some(true) {
+            shared = self.shared_letters(&letters, theirs, round.mode).await;
+        }
+
+        // A letter names its stream as the cluster did that has made it.
+        let mut kept_streams = BTreeSet::from_iter(queue.streams.keys().map(ToString::to_string));
+        kept_streams.extend(theirs.ends.keys().cloned());
+        for (mirror, source) in &round.followed {
+            kept_streams.remove(mirror.name());
+            kept_streams.remove(source);
+        }
+        let states = states_from_wire(theirs.states.clone());
+        let deadline = round.deadline;
+        let copy = ReplaysCopy { queue: &queue, letters: &letters.agreed, states, shared, kept_streams, deadline };
+        self.links.local().store_replays(&copy).await
+    }
+
+    /// The stream here that is the mirror of the other cluster's dead letter stream, or its source.
+    fn same_letters(&self, round: &QueueRound<'_>, theirs: &CopiedReplays) -> Option<Stream> {
+        let name = if theirs.source_cluster == self.links.broker.cluster_id() {
+            theirs.source_stream.as_str()
+        } else {
+            let (mirror, _) = round.mirrors.iter().find(|(_, source)| *source == theirs.stream)?;
+            mirror.name()
+        };
+        self.links.stream(name).filter(|stream| stream.stored.identity == theirs.identity)
+    }
+
+    /// Only the cluster with the mirror knows whether an offset means the same letter in both.
+    async fn shared_letters(
+        &self,
+        letters: &Stream,
+        theirs: &CopiedReplays,
+        mode: SyncMode,
+    ) -> BTreeMap<PartitionId, SharedLetters> {
+        let mut partitions = BTreeSet::new();
+        if self.source_of(letters).is_some() {
+            partitions = self.links.in_sync_partitions(vec![letters], mode).await;
+        }
+        if theirs.source_cluster == self.links.broker.cluster_id() {
+            let in_step = letters.agreed.numbered_partitions().filter(|(id, _)| theirs.in_step.contains(&id.get()));
+            partitions.extend(in_step.map(|(id, _)| (letters.agreed.id, id)));
+        }
+
+        let logs = self.links.local().committed(partitions).await;
+        let mut shared = BTreeMap::new();
+        for (id, _) in letters.agreed.numbered_partitions() {
+            let Some(log) = local_log(letters, PositionKind::Queue, &logs, id.get()) else { continue };
+            let strays = self.links.partition_state(letters, id).stored.strays;
+            let strays = strays.iter().map(|span| Offset::new(span.start)..Offset::new(span.end)).collect();
+            shared.insert(id, SharedLetters { end: log.end, strays });
+        }
+        shared
+    }
+}

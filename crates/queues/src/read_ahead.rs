@@ -25,6 +25,10 @@ pub(crate) struct ReadAhead {
 }
 
 impl ReadAhead {
+    pub(crate) fn is_paused_until(&self, time: Millis) -> bool {
+        self.paused_until == Some(time)
+    }
+
     /// A new message was blocked. Returns the end of the pause that begins, if one does.
     pub(crate) fn on_blocked(&mut self, contended_keys: usize, now: Millis) -> Option<Millis> {
         let keys_move = self.passed_on_at.is_some_and(|time| now < time + STUCK_AFTER_MILLIS);

@@ -18,7 +18,7 @@ impl Dispatcher {
     pub(super) fn offer_due(&self, worker: &Worker) -> Option<Offer> {
         let page = self.deferred.due_pages().find(|&PageId { stream_partition, .. }| {
             self.is_assigned(worker, stream_partition)
-                && !self.postponed.contains_key(&stream_partition)
+                && !self.is_unreadable(stream_partition)
                 && self.knows_keys(stream_partition)
                 && self.capacity_for_due(stream_partition) > 0
         })?;

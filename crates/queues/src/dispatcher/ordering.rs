@@ -215,6 +215,13 @@ impl Dispatcher {
         true
     }
 
+    /// Whether a partition is postponed for another reason than the pace of reading ahead.
+    pub(super) fn is_unreadable(&self, stream_partition: StreamPartition) -> bool {
+        let Some(until) = self.postponed.get(&stream_partition) else { return false };
+        let order = self.partitions.get(&stream_partition).and_then(|partition| partition.order.as_ref());
+        !order.is_some_and(|order| order.read_ahead.is_paused_until(*until))
+    }
+
     /// Passes the keys of the messages that are saved as done to the next messages. Each of those takes the place of
     /// the one before it, so it needs no room.
     pub(super) fn free_saved_keys(&mut self, stream_partition: StreamPartition) {

@@ -285,6 +285,10 @@ fn reading_ahead_slows_down_while_many_keys_move_and_passes_them_when_they_are_s
     assert!(leader.queue.progress()[0].blocked < 3000);
     assert_eq!(leader.queue.deadline(), Some(5));
 
+    leader.queue.redeliver(stream_partition(0), &[Offset::new(1)]).unwrap();
+    let offer = leader.queue.offer(leader.worker, &[]).expect("a replayed message does not wait for the pause");
+    assert_eq!(offer.kind, OfferKind::DueTimes);
+
     leader.queue.advance_time(50);
     leader.settle(2000, Verdict::Ack);
     leader.save();

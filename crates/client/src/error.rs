@@ -18,7 +18,7 @@ mod trim;
 
 pub use admin::{ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError};
 pub use call::CallError;
-pub(crate) use call::has_source;
+pub(crate) use call::is_broken_off;
 pub use connect::ConnectError;
 pub use consumer::ConsumerError;
 pub use cursors::CursorError;

@@ -124,7 +124,7 @@ fn describe(status: &Status) -> String {
 }
 
 /// Whether an error of this type caused the status.
-pub(crate) fn has_source<E: Error + 'static>(status: &Status) -> bool {
+fn has_source<E: Error + 'static>(status: &Status) -> bool {
     let mut source = status.source();
     while let Some(error) = source {
         if error.is::<E>() {
@@ -133,4 +133,11 @@ pub(crate) fn has_source<E: Error + 'static>(status: &Status) -> bool {
         source = error.source();
     }
     false
+}
+
+/// Whether the connection broke after the request was sent. A timeout does not count.
+pub(crate) fn is_broken_off(status: &Status) -> bool {
+    status.source().is_some()
+        && !has_source::<tonic::ConnectError>(status)
+        && !has_source::<tonic::TimeoutExpired>(status)
 }

@@ -1,12 +1,11 @@
 //! Whether a message may have been stored although its publish failed.
 
-use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_proto::MAY_BE_STORED;
 use tonic::{Code, Status};
 
-use crate::error::{CallError, has_source, is_in_doubt};
+use crate::error::{CallError, is_broken_off, is_in_doubt};
 
 /// Remembers, while brokers are tried one after the other, whether one of them may have stored the message.
 #[derive(Debug)]
@@ -47,13 +46,6 @@ impl Doubt {
             false => CallError { code: Code::Unknown, message: in_doubt(&error.message), ..error },
         }
     }
-}
-
-/// Whether the connection broke after the request was sent. A timeout does not count.
-fn is_broken_off(status: &Status) -> bool {
-    status.source().is_some()
-        && !has_source::<tonic::ConnectError>(status)
-        && !has_source::<tonic::TimeoutExpired>(status)
 }
 
 fn in_doubt(reason: &str) -> String {

@@ -7,12 +7,12 @@ use liftbridge_proto::v1::{self, seek_queue_request::To};
 use liftbridge_types::{
     LogPosition, Offset, PartitionId, QueueOrder, QueueSettings, QueueStart, Timestamp, duration_text,
 };
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::client::Client;
 use crate::cluster::QueuesClient;
 use crate::convert::received_message;
-use crate::error::{CallError, QueueError};
+use crate::error::{CallError, QueueError, is_broken_off};
 use crate::subscribe::ReceivedMessage;
 
 /// The streams and settings of a new queue, or those that change.
@@ -253,9 +253,14 @@ impl DeadLetters {
     /// messages.
     pub async fn replay_next(&mut self, publishes: bool) -> Result<Option<Replayed>, QueueError> {
         let Some(request) = self.request.clone() else { return Ok(None) };
-        let call = |mut it: QueuesClient, request| async move { it.replay_dead_letters(request).await };
         // Such a replay ignores which letters are handled, so another broker would run the same jobs again.
         let ignores_marks = request.with_replayed;
+        let call = |mut client: QueuesClient, request| async move {
+            match client.replay_dead_letters(request).await {
+                Err(status) if ignores_marks && is_broken_off(&status) => Err(Status::unknown(status.message())),
+                answer => answer,
+            }
+        };
         let silent = |error| if ignores_marks { CallError { code: Code::Unknown, ..error } } else { error };
         let request = v1::DeadLettersRequest { publishes, ..request };
         let (response, _) = self.client.router().call_any_unless_silent(request, call, silent).await?;

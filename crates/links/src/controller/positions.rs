@@ -62,7 +62,7 @@ pub(super) struct PositionSync {
     replays: ReplaySync,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct GroupInStream {
     /// A reset gives a mirror a new id, under which its queues have no states.
     stream_id: StreamId,
@@ -314,6 +314,8 @@ impl LinkController {
             // A replayed message that retention has removed here would be neither in the queue nor among its letters.
             if wanted.offsets.iter().all(|(partition, offset)| Some(offset) <= theirs.offsets.get(partition)) {
                 copied.replays.followed.entry(theirs.name.clone()).or_default().insert(stream.agreed.id);
+            } else {
+                copied.obstacles.insert(key.clone(), Obstacle::ReplaysBehind);
             }
             let Some(wanted) = changed_queue(wanted, own, copied.stored_queues.get(&key)) else { continue };
             copied.stored_queues.remove(&key);

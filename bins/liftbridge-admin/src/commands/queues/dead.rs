@@ -254,7 +254,7 @@ pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: 
     let publish = publish || overwrite;
     let mut question = format!("redeliver the messages of these dead letters in `{}`", letters.queue);
     if all {
-        question += ", also those that may be done";
+        question += ", also those that may be done, up to once for each of their letters";
     }
     if overwrite {
         question += ", and replace newer values of their keys";

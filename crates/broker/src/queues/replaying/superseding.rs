@@ -23,7 +23,8 @@ use crate::requests::{Fetch, FetchGoal, Fetched};
 const REQUEST_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The bounds of that work.
 const MARKING_TIME_MAX: Duration = Duration::from_mins(2);
-const MARKING_ATTEMPTS: usize = 5;
+/// Each attempt waits 2 seconds for the lease, so together they outlast that of a server that has crashed.
+const MARKING_ATTEMPTS: usize = 35;
 /// How often an original is read while it is on its way from the archive.
 const READS_MAX: usize = 5;
 /// The parts of the dead letter stream in which each part of a long replay looks for further letters. Without this

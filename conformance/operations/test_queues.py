@@ -233,7 +233,12 @@ def test_a_replay_that_one_partition_refuses_does_not_repeat_the_others(server):
     assert take(server, 1)
 
     url = f"{server.url}/v1/queues/billing"
-    assert httpx.post(f"{url}/replay", json={"all": True}, timeout=DEADLINE).is_error
+    first = httpx.post(f"{url}/replay", json={"all": True}, timeout=DEADLINE).json()
+    assert first["replayed"] == 1
+    assert first["next"] is not None
+    rest = httpx.post(f"{url}/replay", json={"all": True, "from": first["next"]}, timeout=DEADLINE)
+    assert rest.is_error
+    assert "open-max" in rest.text
     assert [it["original"]["partition"] for it in httpx.get(f"{url}/dead").json()["letters"]] == [0]
 
 

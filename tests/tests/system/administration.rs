@@ -239,8 +239,16 @@ async fn a_server_left_alone_says_that_nothing_is_decided_any_more() {
     let alone = cluster.members[2].running();
     let unavailable = until_health(alone, 2).await;
     assert_says(&unavailable.stdout, &["unavailable", "controller"]);
-    let explained = json(alone, &["partitions", "explain", "orders", "0"]).await;
-    assert!(explained["waits_for"].as_array().is_some_and(|reasons| !reasons.is_empty()), "{explained}");
+    // If this server leads the empty partition, it has no reason to wait until its session times out.
+    within("a reason to wait", async {
+        loop {
+            let explained = json(alone, &["partitions", "explain", "orders", "0"]).await;
+            if explained["waits_for"].as_array().is_some_and(|reasons| !reasons.is_empty()) {
+                return;
+            }
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
